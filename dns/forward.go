@@ -36,6 +36,7 @@ type forwarder struct {
 	// atNext has a key for each query that waits for a next resolver.
 	atNext sync.Map
 
+	forwarded, failed atomic.Int64 // see Server.Forwarded
 	// rotation counts the queries with the option rotate.
 	rotation    atomic.Uint64
 	cache       *cache
@@ -98,7 +99,13 @@ func (f *forwarder) ask(ctx context.Context, asked *mdns.Msg, clientIP netip.Add
 	case c.isolated:
 		return nil, false, errIsolated
 	}
-	return f.resolve(ctx, request{asked, clientIP, c.upstreams, c.options})
+	answer, stale, err := f.resolve(ctx, request{asked, clientIP, c.upstreams, c.options})
+	if len(c.upstreams) > 0 {
+		if f.forwarded.Add(1); err != nil || answer.Rcode == mdns.RcodeServerFailure || answer.Rcode == mdns.RcodeRefused {
+			f.failed.Add(1)
+		}
+	}
+	return answer, stale, err
 }
 
 func withoutOPT(in []mdns.RR) []mdns.RR {

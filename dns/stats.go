@@ -120,6 +120,12 @@ func (s *Server) Stats() Stats {
 	return out
 }
 
+// Forwarded returns the number of queries that were meant for upstreams, and how many of them have failed. Unlike Stats, it leaves out
+// clients that have no upstreams or must not use them.
+func (s *Server) Forwarded() (total, failed int64) {
+	return s.fwd.forwarded.Load(), s.fwd.failed.Load()
+}
+
 // offloaded returns the number of answers that the Offload gave, by response code.
 func (s *Server) offloaded() [rcodes]uint64 {
 	o := s.offload.Load()

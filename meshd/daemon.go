@@ -34,6 +34,7 @@ import (
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/forwarding"
 	"github.com/meshd/meshd/meshd/api/nodes"
+	"github.com/meshd/meshd/meshd/api/projects"
 	"github.com/meshd/meshd/meshd/api/users"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
@@ -218,17 +219,18 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	peers.Handle("/", d.images)
 	peers.HandleFunc("GET "+disk.PeerPath, d.disk.ServePeer)
 	peers.Handle(archive.StreamsPath, &d.archives)
-	archive.Register(d.disk, clusterLink{d})
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
 			Credentials: d.credentials, PolicyError: d.policy.Err, ProxyBehind: d.data.ProxyBehind, Monitor: d.monitor(cfg),
+			HardwareID: machine.HardwareID(),
 			Floating: floating.Machine{
 				File: cfg.floatingFile(), MovesFile: cfg.movesFile(), Hooks: hook.Dir(cmp.Or(cfg.HookDir, DefaultHookDir)), Dataplane: d.data, Balancer: d.edge,
 			},
 			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: peers, Volumes: d.disk, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet, Erase: d.record.Erase,
+		ForgetProjects: engine.Projects.Forget,
 	})
 	d.Examiner = selftest.New(ctx, selftest.Config{
 		Node: d.Node, Dataplane: d.data, Overlay: d.overlay, Runner: engine, Datapath: path, Balancer: d.edge.Why,
@@ -258,7 +260,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.viewers = &sockets.Viewers{Dir: cfg.viewersDir(), Serve: d.api.ServeViewers, Logger: cfg.Logger}
 	d.meter = meter.New(meter.Config{
 		Dataplane: d.data, Contacts: d.edge.Contacts, Namespace: d.overlay.Namespace, Proxies: d.proxy.Use, CPU: d.recorder.CPU,
-		Held: d.held.Held, File: cfg.meterFile(), Logger: cfg.Logger,
+		Held: d.held.Held, Fit: engine.FitToSleep, File: cfg.meterFile(), Logger: cfg.Logger,
 	})
 	d.registerHandlers(calls, engine)
 	d.registerSnapshots(cfg)
@@ -318,13 +320,14 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runtime) (*api.Server, error)
 	}
 	return api.New(api.Config{
 		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(), View: d.data.View, Images: engine.Puller.Images(),
-		Credentials: d.credentials, Archives: &d.archives, Custodian: custodian{d.Membership, engine},
+		Credentials: d.credentials, Archives: &d.archives, Custodian: custodian{d.Membership, engine}, Projects: engine.Projects,
 		Node: d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)
 		},
 		Observer: d.observer, Examiner: d, TryContainer: d.TryContainer, HTTPStatus: d.proxy.Status, GossipPort: cfg.ports().Gossip, WireGuardPort: cfg.ports().WireGuard,
 		GivenPorts: cfg.ports().Given, AnyOrigin: cfg.InsecureTCP, AllowNodes: d.firewall.Allow, HTTPCommand: d.proxy.Command, Record: d.record,
+		Reconnect: d.Reconnect, WhySilent: d.WhySilent,
 	}), nil
 }
 
@@ -333,6 +336,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	logs.Register(calls, engine)
 	logs.RegisterSearch(calls, engine.Kept.Search)
 	selftest.Register(calls, d.Examiner)
+	projects.Register(calls, engine.Projects)
 	forwarding.Register(calls, engine.Dial)
 	survey.Register(calls, d.record, d.policy.Flush)
 	calls.HandleFunc("GET "+protocol.PathAddresses, d.serveAddresses)
@@ -373,6 +377,11 @@ func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
 		conditions.Run(ctx, conditions.Sources{
 			Dirs: func() []string { return append(d.runner.EngineDirs(), cfg.StateDir) }, Statfs: unix.Statfs, API: d.users.Look,
 			Ping: d.runner.Engine.Ping, Vitals: d.proxy.Vitals, Maps: d.observer.Maps, Dataplane: d.data, Certificate: n.Keeper, Manager: n.Manager != nil,
+			Machine:   n.Conditions,
+			Intruders: n.Agent.Intruders,
+			Largest:   d.runner.Largest,
+			View:      d.data.View, Traffic: d.edge.Traffic, Lookups: d.resolver.Forwarded,
+			Checkup: func() []report.Finding { return selftest.Checkup(d.Examiner, n) },
 		}, n.Agent, n.Client, d.log)
 	}
 }

@@ -105,12 +105,12 @@ func (e *simEngine) Start(ctx context.Context, id string) (agent.Process, error)
 }
 
 // Stop implements agent.Runner.
-func (e *simEngine) Stop(ctx context.Context, id string) error {
+func (e *simEngine) Stop(ctx context.Context, id string, seconds *int) error {
 	e.delay(ctx, e.stopTime(id)) // stopping never fails
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return e.Engine.Stop(ctx, id)
+	return e.Engine.Stop(ctx, id, seconds)
 }
 
 // stopTime returns how long a container may take to stop. Some of those with data take longer than a minute.

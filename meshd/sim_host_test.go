@@ -147,14 +147,14 @@ func (h *simHost) Start(ctx context.Context, id string) (agent.Process, error) {
 }
 
 // Stop implements agent.Runner. A task writes until its end.
-func (h *simHost) Stop(ctx context.Context, id string) error {
+func (h *simHost) Stop(ctx context.Context, id string, seconds *int) error {
 	if t := h.task(id); h.State(t.Task.ID) == agent.ContainerRunning {
 		if err := h.delay(ctx, 3*time.Second); err != nil {
 			return err
 		}
 		h.write()
 	}
-	return h.Engine.Stop(ctx, id)
+	return h.Engine.Stop(ctx, id, seconds)
 }
 
 // write lets all running tasks write.

@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/notify"
 	"github.com/meshd/meshd/meshd/notify/send"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/test/long"
@@ -139,6 +140,31 @@ func TestDeploysAreReported(t *testing.T) {
 			var service swarm.Service
 			call(http.MethodGet, "/services/shop_web", nil, &service)
 			path = updatePath(service)
+		}
+	})
+}
+
+func TestFailedDeployIsNoTargetUntilItRecovers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimulation(t, 1, 1, 0)
+		defer s.close()
+		n := s.nodes[0]
+		time.Sleep(25 * time.Second)
+		n.engine.onStart(func(task agent.Task) { n.engine.Exit(task.Task.ID, agent.Exit{Code: 1}) })
+		var draft report.Draft
+		spec := stackService("web", "web")
+		spec.TaskTemplate.ContainerSpec.Mounts = nil
+		n.call(s.ctx(), http.MethodPost, report.DraftsPath+"create", map[string]string{"Name": stackName}, &draft)
+		n.call(s.ctx(), http.MethodPost, report.DraftsPath+draft.ID+"/services/create", spec, nil)
+		n.call(s.ctx(), http.MethodPost, report.DraftsPath+draft.ID+"/commit", nil, nil)
+		for _, want := range []store.Result{store.Failed, store.RolledOut} {
+			time.Sleep(time.Minute)
+			var all []report.Deploy
+			n.call(s.ctx(), http.MethodGet, report.StacksPath+stackName+"/history", nil, &all)
+			if len(all) != 1 || all[0].Result != string(want) || all[0].Unfinished != (want == store.Failed) {
+				t.Fatalf("got %+v, want %s", all, want)
+			}
+			n.engine.onStart(nil)
 		}
 	})
 }

@@ -32,9 +32,10 @@ import (
 // route here, check that a worker may call it.
 func workerRoutes() []string {
 	return []string{
-		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at",
+		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at", "/v1/clone",
 		protocol.PathSession, protocol.PathStatus, protocol.PathAcks,
 		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases, protocol.PathVolumes, protocol.PathImages,
+		protocol.PathServers,
 		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path, credentials.Path, protocol.PathAddresses, conditions.Path, demand.WakePath,
 	}
 }

@@ -92,7 +92,9 @@ func TestComposeUpOfSomeServices(t *testing.T) {
 }
 
 func TestComposeUpWarnsOfAnInterruption(t *testing.T) {
-	s := shopOf(t, "web: {image: pg, ports: ['80:80']}")
+	s := upgradedShop(t)
+	s.saveProject("web: {ports: ['80:80']}")
+	s.wantOf(1, "compose up --scale web=1 --wait-timeout 1", "timed out") // no task runs here
 	s.saveProject("web: {ports: ['80:80'], command: new}")
 	s.wantOf(2, "compose up --dry-run --scale web=1", "interrupts web")
 	s.wantOf(2, "compose up --dry-run --scale web=2", "!interrupts")

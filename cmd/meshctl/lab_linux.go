@@ -125,8 +125,10 @@ func labEnv(name *string) *cobra.Command {
 }
 
 func labLogs(name *string) *cobra.Command {
-	return labAction(name, "logs NODE", "Print a node's logs", cli.ExactArgs(1),
-		func(_ context.Context, l *lab.Lab, args []string) error { return l.Logs(os.Stdout, args[0]) })
+	var cmd *cobra.Command
+	cmd = labAction(name, "logs NODE", "Print a node's logs", cli.ExactArgs(1),
+		func(_ context.Context, l *lab.Lab, args []string) error { return l.Logs(cmd.OutOrStdout(), args[0]) })
+	return cmd
 }
 
 func labExec(name *string) *cobra.Command {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose"
+	"github.com/meshd/meshd/cmd/meshctl/composecmd"
 	"github.com/meshd/meshd/cmd/meshctl/connect"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/input"
@@ -124,7 +125,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	dockercmd.WarnAboutManagers(dockerCLI, dockers)
 	root.AddCommand(slices.DeleteFunc(dockers, func(c *cobra.Command) bool { return c.Name() == "stack" })...)
 	root.AddCommand(dashboardCommand(dockerCLI), doctorCommand(dockerCLI), httpCommand(dockerCLI), compose.Command(deploying), manualCommand(), netCommand(dockerCLI), policyCommand(dockerCLI), shutdownCommand(dockerCLI), taskCommand(dockerCLI))
-	root.AddCommand(addressCommand(dockerCLI), composeCommand(dockerCLI))
+	root.AddCommand(addressCommand(dockerCLI), composecmd.New(dockerCLI))
 	root.AddCommand(linuxCommands(dockerCLI)...)
 	root.AddCommand(accessCommand(dockerCLI), notifyCommand(dockerCLI))
 	dockercmd.AwaitResults(deploying, root.Commands())
@@ -135,4 +136,4 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	return root, opts
 }
 
-const formatUsage = `"table", "json", or a Go template for each row`
+const formatUsage = terminal.FormatUsage

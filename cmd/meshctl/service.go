@@ -8,6 +8,7 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/spf13/cobra"
 
+	"github.com/meshd/meshd/cmd/meshctl/composecmd"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/forwarder"
 	"github.com/meshd/meshd/cmd/meshctl/logview"
@@ -23,7 +24,7 @@ func extendService(dockerCLI command.Cli, all []*cobra.Command) {
 	logview.ExtendService(dockerCLI, dockercmd.Find(service.Commands(), "logs"))
 	exec, restart := serviceExec(dockerCLI), serviceRestart(service)
 	exec.ValidArgsFunction, restart.ValidArgsFunction = dockercmd.SiblingCompletion(service, "ps"), dockercmd.SiblingCompletion(service, "update")
-	run := serviceRun(dockerCLI)
+	run := composecmd.ServiceRun(dockerCLI)
 	run.ValidArgsFunction = restart.ValidArgsFunction
 	service.AddCommand(exec, run, restart, serviceStats(dockerCLI, service))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/meshd/meshd/cmd/meshctl/composecmd"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
@@ -22,7 +23,7 @@ import (
 // extendStack adds the commands that compare, list and undo deploys, and the one for logs.
 func extendStack(dockerCLI command.Cli, commands []*cobra.Command) {
 	stack := dockercmd.Find(commands, "stack")
-	awaitStackRemoval(dockerCLI, dockercmd.Find(stack.Commands(), "rm"))
+	composecmd.AwaitStackRemoval(dockerCLI, dockercmd.Find(stack.Commands(), "rm"))
 	dockercmd.Confirm(dockerCLI, dockercmd.Find(stack.Commands(), "rm"), dockercmd.Named("stack"))
 	deploy := dockercmd.Find(stack.Commands(), "deploy")
 	deploy.Flags().Bool("dry-run", false, stacks.DryRunUsage)
@@ -56,7 +57,7 @@ func stackDiffCommand(deploy *cobra.Command) *cobra.Command {
 func stackLogsCommand(dockerCLI command.Cli) *cobra.Command {
 	var o projects.LogOptions
 	cmd := &cobra.Command{Use: "logs [OPTIONS] STACK [SERVICE...]", Short: "Print the logs of a stack, including those of removed tasks", Args: cli.RequiresMinArgs(1)}
-	addLogFlags(cmd, &o)
+	composecmd.AddLogFlags(cmd, &o)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return projects.Stack{CLI: dockerCLI, Name: args[0]}.Logs(cmd.Context(), args[1:], o)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -137,7 +138,7 @@ func TestVolumeStaysWithTheFirstStack(t *testing.T) {
 		create(1, "shop", taken)
 	}
 	s.wantOf(0, "volume ls --all-nodes", "shop_b_c", "!byhand")
-	for _, action := range []string{"export", "import", "backup", "restore"} {
+	for _, action := range []string{"export", "backup", "restore"} {
 		as.Do("POST", "/mesh/volumes/shop_byhand1/"+action+"?node=node1", "{}").Want(http.StatusNotFound, "in your stacks")
 	}
 	s.Change(func(tx *store.Tx) error {
@@ -207,4 +208,68 @@ func TestDraftBelongsToItsCreatorAndStack(t *testing.T) {
 	other.Do("POST", path+"/commit", nil).Want(http.StatusGone, "")
 	own.Do("POST", path+"/secrets/create", `{"Name":"x_y","Data":"eA==","Labels":{"`+store.StackLabel+`":"x"}}`).Want(http.StatusForbidden, "")
 	own.Do("POST", path+"/commit", nil).Want(http.StatusOK, "")
+}
+
+func TestDeployerReachesOnlyTheVolumesOfItsStack(t *testing.T) {
+	s := upgradedShop(t)
+	s.Change(func(tx *store.Tx) error {
+		n := *tx.Node("node1id")
+		n.Description.Engine.Plugins = append(n.Description.Engine.Plugins, store.Plugin(feature.VolumeOps))
+		tx.Update(&n)
+		return nil
+	})
+	create := func(stack, name, mount string) {
+		s.wantOf(0, "service create -d --name "+stack+"_"+name+" -l "+store.StackLabel+"="+stack+" --mount dst=/v,src="+mount+" cache")
+	}
+	s.become(access.Deployer, "shop")
+	for _, name := range []string{"own", "lent", "host", "unreported"} {
+		create("shop", name, "shop_"+name)
+		s.wantOf(0, "service rm shop_"+name)
+	}
+	s.become(access.Admin)
+	create("shop_eu", "db", "shop_eu_db")
+	create("bank", "reader", "shop_lent,ro")
+	create("shop", "guest", "bank_data")
+	create("shop", "viewer", "shop_external,ro")
+	create("shop", "nfs", "shop_nfs,volume-opt=type=nfs")
+	const bound = 1 // the checksum of options such as o=bind,device=/etc
+	s.Create(&store.Volume{Name: "shop_host", NodeID: "node1id", Options: bound}, &store.Repository{Path: "p", Volume: "shop_saved"})
+	foreign := []string{"shop_eu_db", "shop_eu_db.old-1", "shop_gone_db", "shop_external", "bank_data", "shopping_db", "shop"}
+	for _, name := range append(foreign, "shop_own", "shop_own.old-1", "shop_lent") {
+		s.Create(&store.Volume{Name: name, NodeID: "node1id"})
+	}
+	as := s.become(access.Deployer, "shop")
+	unchanged := s.frozen()
+	for _, name := range append(foreign, "shop_host", "shop_saved", "shop_nfs", "shop_eu_new", "shop_new.old-1") {
+		for _, prefix := range []string{"/volumes/", "/mesh/nodes/node1/volumes/"} {
+			as.Do("GET", prefix+name, nil).Want(http.StatusNotFound, "in your stacks")
+			as.Do("DELETE", prefix+name+"?force=1", nil).Want(http.StatusNotFound, "in your stacks")
+		}
+		as.Do("POST", "/mesh/volumes/"+name+"/import?replace=1", "archive").Want(http.StatusForbidden, "")
+		as.Do("POST", "/mesh/volumes/"+name+"/restore", `{"As":"shop_copy"}`).Want(http.StatusNotFound, "in your stacks")
+		if name != "shop_nfs" { // its name is free, and only the operation is refused
+			as.Do("POST", "/mesh/volumes/shop_own/restore", `{"As":"`+name+`"}`).Want(http.StatusForbidden, "")
+		}
+	}
+	as.Do("DELETE", "/volumes/shop_unreported", nil).Want(http.StatusNotFound, "in your stacks")
+	as.Do("DELETE", "/volumes/shop_lent", nil).Want(http.StatusForbidden, "outside the stack")
+	as.Do("POST", "/mesh/volumes/shop_lent/import?replace=1", "archive").Want(http.StatusForbidden, "outside the stack")
+	as.Do("POST", "/mesh/volumes/shop_new/import?dry-run=1", nil).Want(http.StatusOK, "node1")
+	s.become(access.Deployer).Do("POST", "/mesh/volumes/my_app_db/import", "archive").Want(http.StatusForbidden, "")
+	if unchanged(); slices.ContainsFunc(s.Engine.Requests(), func(r string) bool { return strings.Contains(r, "/volumes/") }) {
+		t.Errorf("the engine has got %q", s.Engine.Requests())
+	}
+	for _, name := range []string{"shop_own", "shop_own.old-1"} {
+		as.Do("DELETE", "/volumes/"+name, nil).Want(http.StatusNoContent, "")
+	}
+
+	// An import takes a new name for good.
+	upload, err := as.Client.Post("http://docker/mesh/volumes/shop_us_db/import", "application/x-tar", strings.NewReader("archive"))
+	if err != nil || upload.StatusCode != http.StatusAccepted {
+		t.Fatal(upload, err)
+	}
+	defer upload.Body.Close()
+	s.become(access.Deployer, "shop_us").Do("POST", "/mesh/volumes/shop_us_db/import?dry-run=1", nil).Want(http.StatusForbidden, "")
+	s.become(access.Deployer, "shop")
+	create("shop", "us", "shop_us_db")
 }

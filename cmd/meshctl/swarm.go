@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/docker/cli/cli"
@@ -24,6 +25,7 @@ func extendSwarm(dockerCLI command.Cli, commands []*cobra.Command) {
 	swarm := dockercmd.Find(commands, "swarm")
 	swarm.RemoveCommand(dockercmd.Find(swarm.Commands(), "init"), dockercmd.Find(swarm.Commands(), "join-token"), dockercmd.Find(swarm.Commands(), "update"))
 	swarm.AddCommand(initCommand(dockerCLI), joinTokenCommand(dockerCLI), updateCommand(dockerCLI), levelCommand(dockerCLI), rotateKeysCommand(dockerCLI), backupCommand(dockerCLI), backupsCommand(dockerCLI), restoreCommand(dockerCLI))
+	swarm.AddCommand(reconnectCommand(dockerCLI))
 }
 
 // dockerSwarmCommand returns a subcommand of Docker's `swarm`, with meshd's default in its help.
@@ -69,6 +71,9 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().String("http-proxies", "", "Networks of load balancers and proxies in front of the nodes, which say who a client is")
 	cmd.Flags().String("traefik-labels", "", "Serve services by host name that have labels for Traefik: on, all (also without traefik.enable=true) or off (default off)")
 	cmd.Flags().String("volumes", "", `What a task does if the node with its volume cannot take it: wait ("pinned"), or start elsewhere with an empty volume ("anywhere")`)
+	labels["log-limit"] = label.LogLimit
+	cmd.Flags().String("log-limit", "",
+		`Size of a new task's log if neither its service nor its engine limits it, or "off" (`+label.DefaultLogLimit+" in a new swarm)")
 	roots := cmd.Flags().String("acme-roots", "", "File of PEM certificates that the directory's own one is checked with (default those of the system)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		added := map[string]string{}
@@ -89,6 +94,31 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 		}
 		return run(cmd, args)
 	}
+	return cmd
+}
+
+func reconnectCommand(dockerCLI command.Cli) *cobra.Command {
+	var r report.ReconnectRequest
+	cmd := &cobra.Command{
+		Use: "reconnect [OPTIONS] [ADDRESS...]", Short: "Bring this node back after addresses have changed or certificates have expired",
+		Long: "Bring this node back after addresses have changed or certificates have expired. Run it on each node, managers first. If the\n" +
+			"addresses have changed, name the new ones of all nodes. The command fails while this node is not connected, which is normal\n" +
+			"until it has run on most managers. The node then keeps trying for an hour.",
+		RunE: func(cmd *cobra.Command, addrs []string) error {
+			r.Nodes = addrs
+			if err := meshapi.New(dockerCLI.Client()).Post(cmd.Context(), report.ReconnectPath, r, nil); err != nil {
+				return err
+			}
+			if len(addrs) > 0 {
+				fmt.Fprintf(dockerCLI.Out(), "This node's firewall accepts %s for an hour.\n", strings.Join(addrs, ", "))
+			}
+			_, err := fmt.Fprintln(dockerCLI.Out(), "This node is connected.")
+			return err
+		},
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	cmd.Flags().StringVar(&r.AdvertiseAddr, "advertise-addr", "", "New address or interface at which other nodes reach this one")
+	cmd.Flags().StringVar(&r.DataPathAddr, "data-path-addr", "", "New address or interface for the traffic of containers")
 	return cmd
 }
 

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
@@ -25,7 +29,32 @@ const maliciousText = "x\nnode9 Ready\x1b[31m\r\u009b2J"
 
 // maliciousDaemon is the API of a manager whose cluster contains such names and messages
 // everywhere. It stores updates of its service.
-type maliciousDaemon struct{ updated swarm.ServiceSpec }
+type maliciousDaemon struct {
+	updated swarm.ServiceSpec
+	raw     bool // merged logs have programOutput
+}
+
+// programOutput sets the title and the clipboard, clears the screen in two ways, overwrites its line, and leaves a color on.
+const programOutput = "\x1b]0;title\a\x1b]52;c;aGk=\x1b\\\x1b[2J\u009b2J\x9b2J\rforged \x1b[32mgrün"
+
+// sendBytewise sends programOutput as the engine would if a program wrote it byte by byte.
+func sendBytewise(w http.ResponseWriter, r *http.Request) {
+	var out io.Writer = w
+	if r.Method == http.MethodPost {
+		_, _ = io.Copy(io.Discard, r.Body)
+		conn, _, _ := http.NewResponseController(w).Hijack()
+		defer conn.Close()
+		fmt.Fprint(conn, "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
+		out = conn
+	}
+	if strings.Contains(r.URL.Path, "/shell/") {
+		fmt.Fprint(out, programOutput)
+		return
+	}
+	for _, b := range []byte(programOutput) {
+		_, _ = out.Write([]byte{1, 0, 0, 0, 0, 0, 0, 1, b})
+	}
+}
 
 func (d *maliciousDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	labels := map[string]string{"com.docker.stack.namespace": maliciousText, maliciousText: maliciousText}
@@ -58,9 +87,17 @@ func (d *maliciousDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case strings.HasSuffix(path, "/update"):
 		_ = json.NewDecoder(r.Body).Decode(&d.updated)
 		reply(swarm.ServiceUpdateResponse{Warnings: []string{maliciousText}})
+	case path == "/mesh/logs" && d.raw:
+		reply(report.LogLine{Service: "shop_web", Bytes: []byte(programOutput), Stderr: r.URL.Query().Get("tail") == "1"})
 	case path == "/mesh/logs":
 		reply(map[string]any{"Service": maliciousText, "Node": maliciousText, "Text": "\x1b[32mgreen\x1b[0m"})
 		reply(map[string]any{"Error": maliciousText})
+	case strings.HasSuffix(path, "/logs"), strings.HasSuffix(path, "/start"), strings.HasSuffix(path, "/attach"):
+		sendBytewise(w, r)
+	case strings.HasPrefix(path, "/containers/") && path != "/containers/json", strings.HasPrefix(path, "/exec/"):
+		config := map[string]any{"Tty": strings.Contains(path, "/shell/")}
+		id := strings.Split(path, "/")[2]
+		reply(map[string]any{"Id": id, "Name": maliciousText, "Config": config, "State": map[string]any{"Running": true}})
 	case strings.HasPrefix(path, "/services/"):
 		reply(service)
 	case path == "/tasks":
@@ -108,12 +145,56 @@ func TestClusterTextIsEscapedAtTheTerminal(t *testing.T) {
 	} {
 		out, errs, err := meshctlHere(t, "", strings.Fields(line)...)
 		text := out + errs + errorText(err)
-		if line == "service logs s1" { // the output of programs is not changed
+		if line == "service logs s1" { // a pipe gets the output of programs as it is
 			text = strings.Replace(text, "\x1b[32mgreen\x1b[0m", "green", 1)
 		}
 		if strings.ContainsAny(text, "\x1b\r\u009b") || strings.Contains(text, "\nnode9") || !strings.Contains(text, `x\n`) {
 			t.Errorf("meshctl %s prints %q", line, text)
 		}
+	}
+}
+
+func TestOnlyColorsReachATerminal(t *testing.T) {
+	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, (&maliciousDaemon{raw: true}).ServeHTTP)))
+	t.Setenv("DOCKER_CONFIG", t.TempDir())
+	run := func(line string, isTerminal bool) string {
+		var out bytes.Buffer
+		cli := clitest.NewCLI(t, command.WithInputStream(io.NopCloser(strings.NewReader(""))), command.WithCombinedStreams(&out))
+		cli.Out().SetIsTerminal(isTerminal)
+		cli.Err().SetIsTerminal(isTerminal)
+		top := newTopLevel(cli)
+		top.SetArgs(strings.Fields(line))
+		root, rest, err := top.HandleGlobalFlags()
+		if err = cmp.Or(err, top.Initialize()); err != nil {
+			t.Fatal(err)
+		}
+		root.SetArgs(rest)
+		if err := root.ExecuteContext(t.Context()); err != nil {
+			t.Errorf("meshctl %s: %v", line, err)
+		}
+		return out.String()
+	}
+	const escaped = `\x1b]0;title\a\x1b]52;c;aGk=\x1b\\x1b[2J\u009b2J\x9b2J\rforged ` + "\x1b[32mgrün\x1b[0m"
+	for _, line := range []string{
+		"service logs s1", "service logs --raw s1", "service logs --tail 1 s1", "stack logs shop", "compose -p shop logs",
+		"logs c1", "logs shell", "container logs c1", "exec c1 true", "container attach --no-stdin --sig-proxy=false c1",
+	} {
+		if got := run(line, true); !strings.Contains(got, escaped) {
+			t.Errorf("meshctl %s prints %q to a terminal, want %q", line, got, escaped)
+		}
+		if got := run(line, false); !strings.Contains(got, programOutput) {
+			t.Errorf("meshctl %s prints %q to a pipe, want %q", line, got, programOutput)
+		}
+	}
+	for _, line := range []string{
+		"service inspect s1", "node ls --format {{.Hostname}}", "problem ls --format json", "container inspect c1",
+	} {
+		if got := run(line, true); strings.ContainsAny(got, "\r\u009b") || !strings.Contains(got, `\u009b2J`) {
+			t.Errorf("meshctl %s prints %q to a terminal", line, got)
+		}
+	}
+	if got := run("container attach --no-stdin --sig-proxy=false shell", true); got != programOutput {
+		t.Errorf("a session with a terminal gets %q, want %q", got, programOutput)
 	}
 }
 

@@ -86,7 +86,7 @@ func volumeExportCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export [OPTIONS] VOLUME", Short: "Write a volume of any node to a tar file", Args: cli.ExactArgs(1),
 		Long: "Write a volume of any node to a tar file.\n" +
-			"Containers keep running. If one can write to the volume, a warning says that the file may be inconsistent.",
+			"Containers that write to it are paused for a moment, as for a backup, so that the files fit together.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return volumes.Export(cmd.Context(), dockerCLI, args[0], node, file)
 		},

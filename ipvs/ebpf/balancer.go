@@ -37,6 +37,7 @@ type Balancer struct {
 	// socketsAttached reports that our programs are attached to the cgroup root.
 	socketsAttached bool
 	names           map[ipvs.Key]string
+	tally           tally
 	targets         map[targetKey]bool // desired
 	reports         *ringbuf.Reader    // of Suspects, or nil
 	injector        *os.File           // nil until a connection was held

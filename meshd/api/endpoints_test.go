@@ -119,6 +119,7 @@ func allCalls() []call {
 		{"POST /volumes/create", `{"Name":"v"}`, 201, "/volumes/create 12"}, {"POST /volumes/create", `{"Name":"v","ClusterVolumeSpec":{}}`, 501, "cluster volumes"},
 		{"POST /containers/prune", "", 200, "mesh.idle"}, {`POST /containers/prune?filters={"label!":["keep"]}`, "", 200, `["keep"]`},
 		{"PUT /volumes/v?version=1", `{}`, 501, "cluster volumes"}, {"POST /volumes/prune", "", 200, "SpaceReclaimed"}, {"DELETE /volumes/v", "", 204, ""},
+		{"GET /volumes/v", "", 204, ""},
 
 		{"DELETE /services/web", "", 200, ""}, {"DELETE /services/web", "", 404, "not found"},
 	}

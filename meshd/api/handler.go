@@ -78,7 +78,7 @@ func cleanPath(r *http.Request) *http.Request {
 }
 
 // TaskEngine returns a handler for requests of managers to this node's engine. It accepts
-// only requests that run commands in containers of tasks, or inspect or remove a volume.
+// only those that pass engine.CheckTaskRequest.
 func (s *Server) TaskEngine() http.Handler {
 	return http.StripPrefix(nodes.EnginePath, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.serve(w, r, func(w http.ResponseWriter, r *http.Request) {
@@ -127,6 +127,9 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) error {
 	}
 	if !versioned && nodes.ForNode(rest) {
 		return s.route(w, nodes.WithoutVersion(r))
+	}
+	if r, err = s.tasks.Resolve(r); err != nil {
+		return err
 	}
 	return s.stacks.Serve(w, r, connOf(r))
 }

@@ -58,6 +58,13 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - yyy ??? yyy y 200 GET /mesh/usage?service=shop_x
 - yyy ??? yyy y 200 GET /mesh/requests?service=shop_x
 
+- --y --- --y y 200 POST /mesh/projects/image {"Project":"shop","Ref":"nginx"}
+- --y --? --y y 500 POST /mesh/projects/adopt {"Project":"shop","Task":"shopid"}
+- --- --- --- y 200 POST /mesh/projects/survey {"Project":"shop"}
+- --- --- --- y 500 POST /mesh/projects/take {"Project":"shop"}
+- --- --- --- y 500 POST /mesh/projects/finish {"Project":"shop"}
+- --- --- --- y 500 POST /mesh/projects/return {"Project":"shop"}
+
 - yyy yyy yyy y 200 GET /secrets
 - yyy ??? yyy y 200 GET /secrets/shop_x
 - --y --- --y y 201 POST /secrets/create {"Name":"shop_new",LABEL,"Data":"aGk="}
@@ -78,12 +85,13 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - --y --? --y y 204 DELETE /networks/shop_y
 - yyy yyy yyy y 200 GET /mesh/policy
 - yyy yyy yyy y 200 GET /mesh/policy/revocations
-- --- --- yyy y 501 GET /mesh/policy/suggest
+- yyy yyy yyy y 501 GET /mesh/policy/suggest
 - --y --- --y y 200 POST /mesh/policy/stack/deny?name=shop
 - --- --- --- y 200 POST /mesh/policy/stack/allow?name=shop
 
 - yyy ??? yyy y 200 GET /mesh/stacks/shop/history
 - -yy -?? -yy y 200 POST /mesh/stacks/shop/rollback {"Number":1}
+- --y --- --y y 200 POST /mesh/stacks/shop/check {}
 - --y --- --y y 201 POST /mesh/drafts/create {"Name":"shop"}
 - --y --y --y y 200 DELETE /mesh/drafts/gone
 - --y --y --y y 410 POST /mesh/drafts/gone/commit
@@ -92,6 +100,8 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - -yy -?? -yy y 200 POST /mesh/problems/crash/unsilence
 
 - --y --? --y y 200 POST /mesh/services/shop_y/run {}
+- --y --? --y y 200 POST /mesh/services/shop_y/run-template {"Template":{"ContainerSpec":{"Image":"nginx"}}}
+- --- --? --- y 200 POST /mesh/services/shop_y/run-template {"Template":{"ContainerSpec":{"Image":"nginx","Mounts":[{"Type":"bind","Source":"/","Target":"/h"}]}}}
 - --y --? --y y 200 POST /mesh/runs/oneoff/start
 - --y --? --y y 200 POST /mesh/runs/oneoff/renew
 - --y --y --y y 400 POST /mesh/forward
@@ -118,6 +128,7 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - --- --- --- y 201 POST /images/shop_web/tag?repo=nginx
 - --y --- --y y 404 DELETE /images/shop_old
 - --y --y --y y 200 POST /mesh/images/pin {}
+- --y --- --y y 200 GET /mesh/images/pin?name=shop_web
 - --y --- --y y 400 POST /mesh/images/offer?name=shop_web {
 - --y --- --y y 400 POST /mesh/images/upload?name=shop_web {
 
@@ -129,13 +140,18 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - --y --? --y y 409 POST /mesh/volumes/shop_x/backup
 - --y --? --y y 400 POST /mesh/volumes/shop_x/restore {
 - --y --? --y y 503 POST /mesh/volumes/shop_x/export
-- --y --? --y y 409 POST /mesh/volumes/shop_x/import
+- --y --- --y y 409 POST /mesh/volumes/shop_x/import
+- --y --? --y y 204 GET /volumes/shop_x
+- --y --? --y y 204 DELETE /volumes/shop_x
+- --y --? --y y 200 GET /mesh/nodes/node1/volumes/shop_x
+- --y --? --y y 200 DELETE /mesh/nodes/node1/volumes/shop_x
+- --y --? --y y 200 DELETE /mesh/nodes/node1/v1.44/volumes/shop_x
 `
 
 // adminTable has the requests that all users except admins are refused. The last group has no routes, and goes to the engine.
 const adminTable = `
 GET /swarm, GET /swarm/unlockkey, POST /swarm/init, POST /swarm/join, POST /swarm/leave, POST /swarm/unlock, POST /swarm/update
-POST /nodes/node2/update, DELETE /nodes/node2, POST /mesh/shutdown, POST /mesh/firewall/allow, POST /mesh/keys/rotate
+POST /nodes/node2/update, DELETE /nodes/node2, POST /mesh/shutdown, POST /mesh/firewall/allow, POST /mesh/keys/rotate, POST /mesh/reconnect
 GET /mesh/access/api, POST /mesh/access/api, POST /mesh/access/trusts, POST /mesh/access/dashboard-users, POST /mesh/grants
 GET /mesh/access/credentials, POST /mesh/access/credentials, DELETE /mesh/access/credentials
 GET /mesh/backup, POST /mesh/restore, GET /mesh/backups, POST /mesh/backups/create, DELETE /mesh/backups/daily
@@ -147,13 +163,13 @@ GET /mesh/volume-target, POST /mesh/volume-target, DELETE /mesh/volume-target, P
 POST /mesh/volume-target/check/shop_x, POST /mesh/volume-target/forget/shop_x, POST /mesh/volume-target/accept/shop_x
 POST /mesh/volumes/adopt, POST /mesh/volumes/shop_x/move, POST /mesh/volumes/shop_x/release, GET /mesh/remains/shop
 GET /mesh/nodes/node1/containers/box/archive, GET /mesh/nodes/node1/net/doctor, GET /mesh/nodes/node1/v1.44/swarm
-POST /mesh/nodes/node1/containers/create, DELETE /mesh/nodes/node1/volumes/shop_x
+HEAD /mesh/nodes/node1/containers/box/archive, POST /mesh/nodes/node1/containers/create, DELETE /mesh/nodes/node1/containers/box
 GET /containers/json, GET /containers/box/json, POST /containers/create, GET /system/df
 POST /networks/prune, POST /networks/shop_x/connect, POST /networks/shop_x/disconnect
-POST /containers/prune, POST /volumes/create, POST /volumes/prune, PUT /volumes/shop_x, DELETE /volumes/shop_x
+POST /containers/prune, POST /volumes/create, POST /volumes/prune, PUT /volumes/shop_x
 
 POST /containers/box/exec, POST /containers/box/start, PUT /containers/box/archive, HEAD /containers/box/archive, DELETE /containers/box
-GET /exec/e/json, POST /commit, POST /grpc, POST /build/prune, POST /auth, GET /plugins, POST /plugins/pull, GET /volumes, GET /volumes/shop_x
+GET /exec/e/json, POST /commit, POST /grpc, POST /build/prune, POST /auth, GET /plugins, POST /plugins/pull, GET /volumes
 GET /images/json, GET /images/shop_web/get, POST /images/shop_web/push, POST /images/create, POST /images/load, POST /images/prune
 GET /debug/vars, OPTIONS /info, GET /INFO, GET /mesh/unknown, PUT /mesh/nodes/node1/containers/box/archive
 `

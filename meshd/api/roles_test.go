@@ -161,6 +161,29 @@ func TestRoles(t *testing.T) {
 	}
 }
 
+// No request for which a deployer is sent to the role admin passes with grants. Package allow tests the same for the fields of specs.
+func TestRoleAdminIsAdvisedOnlyWhereNoGrantHelps(t *testing.T) {
+	plain, granted, count := newTeam(t), newTeam(t), 0
+	all := report.Grants{
+		Stack: "shop", Hosts: []string{"*"}, Ports: []string{"auto", "1-65535"}, Networks: []string{"zebra_x"}, Images: []string{"*"},
+	}
+	granted.Do("POST", report.GrantsPath, all).Want(200, "")
+	for _, row := range roleRows() {
+		if row.marks[slices.Index(tableUsers, "deployer-shop")] == 'y' {
+			continue
+		}
+		if _, text := plain.send("deployer-shop", row.method, row.path, row.body); strings.Contains(text, "admin") {
+			count++
+			if status, _ := granted.send("deployer-shop", row.method, row.path, row.body); status != 403 {
+				t.Errorf("%s %s gets %d with grants, and otherwise: %s", row.method, row.path, status, text)
+			}
+		}
+	}
+	if count < 50 {
+		t.Errorf("only %d refusals name an admin", count)
+	}
+}
+
 // What a user may not send stays refused with another spelling of its path, and below the user's own draft.
 func TestRolesOnOtherPaths(t *testing.T) {
 	r := newTeam(t)

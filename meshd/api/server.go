@@ -31,12 +31,14 @@ import (
 	"github.com/meshd/meshd/meshd/api/pinning"
 	"github.com/meshd/meshd/meshd/api/policies"
 	"github.com/meshd/meshd/meshd/api/problems"
+	"github.com/meshd/meshd/meshd/api/projects"
 	"github.com/meshd/meshd/meshd/api/runs"
 	"github.com/meshd/meshd/meshd/api/secrets"
 	"github.com/meshd/meshd/meshd/api/services"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/stacks"
 	"github.com/meshd/meshd/meshd/api/system"
+	"github.com/meshd/meshd/meshd/api/tasknames"
 	"github.com/meshd/meshd/meshd/api/throttle"
 	"github.com/meshd/meshd/meshd/api/users"
 	"github.com/meshd/meshd/meshd/api/volumes"
@@ -96,6 +98,8 @@ type Config struct {
 	StartHolder containers.HolderFunc
 	// Images receives the images that clients push. It may be nil.
 	Images images.Store
+	// Projects describes images for Compose projects. If it is nil, they declare nothing.
+	Projects projects.Host
 	// Archives passes exports and imports of volumes on to nodes. If it is nil, they fail.
 	Archives *archive.Streams
 	// Custodian keeps prunes from the data of services. It may be nil.
@@ -106,7 +110,10 @@ type Config struct {
 	TryContainer func(context.Context) ([]report.Finding, error)
 	// AllowNodes opens this node's firewall for machines that are about to join.
 	AllowNodes func([]netip.Addr) error
-	Logger     *slog.Logger
+	// Reconnect brings this node back into its cluster. WhySilent calls another node, and returns why that fails, or "". Both may be nil.
+	Reconnect func(context.Context, report.ReconnectRequest) error
+	WhySilent func(ctx context.Context, nodeID string, dataAddr netip.Addr) (why, advice string)
+	Logger    *slog.Logger
 }
 
 // trustInterval is the time between two checks of a client's certificate during a long request.
@@ -119,6 +126,7 @@ type Server struct {
 	log     *slog.Logger
 	routes  []wire.Route
 	stacks  *stacks.Handlers
+	tasks   tasknames.Resolver
 	guard   *users.Guard
 	// bodyTimeout is the time limit for the rest of a body that the handler has not read.
 	bodyTimeout time.Duration
@@ -143,6 +151,7 @@ func New(c Config) *Server {
 	s := &Server{
 		engine: e, version: c.Version, log: c.Logger, bodyTimeout: wire.BodyTimeout, anyOrigin: c.AnyOrigin, trusts: c.Trusts, trustInterval: trustInterval,
 	}
+	s.tasks = tasknames.Resolver{Node: c.Node, Engine: e}
 	s.guard = users.NewGuard(c.Node)
 	if c.Audit != nil {
 		s.audit = audit.New(c.Audit, c.Logger)
@@ -157,7 +166,7 @@ func New(c Config) *Server {
 	s.routes = slices.Concat(
 		s.stacks.Routes(),
 		system.New(system.Config{Node: c.Node, Engine: e, Version: c.Version}).Routes(),
-		(&cluster.Handlers{Node: c.Node}).Routes(),
+		(&cluster.Handlers{Node: c.Node, Reconnect: c.Reconnect}).Routes(),
 		(&nodes.Handlers{Node: c.Node, AllowNodes: c.AllowNodes}).Routes(),
 		(&services.Handlers{Node: c.Node, Engine: e, Images: pins, Ports: ports, Queue: queue}).Routes(),
 		secrets.Routes(c.Node),
@@ -167,11 +176,12 @@ func New(c Config) *Server {
 		ch.Routes(),
 		e.Routes(),
 		nodes.ForwardRoutes(c.Node),
-		runs.Routes(c.Node),
+		runs.Routes(c.Node, pins),
 		(&forwarding.Handlers{Node: c.Node, Audit: s.audit, Log: c.Logger}).Routes(),
 		pins.Routes(),
 		builds.Handlers{Node: c.Node, Engine: e}.Routes(),
 		problems.Routes(c.Node),
+		projects.Routes(c.Node, c.Projects),
 		grants.Routes(c.Node),
 		channels.Routes(c.Node),
 		users.Handlers{Node: c.Node, Ports: ports}.Routes(),
@@ -180,7 +190,7 @@ func New(c Config) *Server {
 		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
 		(&dataplane.Handlers{Node: c.Node, Observer: c.Observer}).Routes(),
-		(&doctor.Handlers{Node: c.Node, Examiner: c.Examiner, TryContainer: c.TryContainer, Proxy: proxy, Ports: ports}).Routes(),
+		(&doctor.Handlers{Node: c.Node, Examiner: c.Examiner, WhySilent: c.WhySilent, TryContainer: c.TryContainer, Proxy: proxy, Ports: ports}).Routes(),
 		(&policies.Handlers{Node: c.Node, Record: c.Record, Queue: queue}).Routes(),
 		(&backups.Handlers{Node: c.Node, Version: c.Version}).Routes(),
 		proxy.Routes(),

@@ -85,10 +85,10 @@ func (r Reader) task(t *store.Task) Task {
 		State: t.Status.State, Desired: tasklife.Desired(t), Message: t.Status.Message, Error: t.Status.Err,
 		Since: t.Status.Timestamp, Created: t.CreatedAt, Version: t.SpecVersion,
 	}
-	if view.Sleeps(r.View, t) {
+	if tasklife.Sleeps(r.View.Service(t.ServiceID), t) {
 		out.State = report.Sleeping
 	}
-	if t.Status.Err != tasklife.Problem(t.Status) {
+	if t.Status.Err != tasklife.Problem(t) {
 		out.Message, out.Error = t.Status.Err, ""
 	}
 	if c := t.Status.ContainerStatus; c != nil {

@@ -117,6 +117,14 @@ func (b *Balancer) CheckInterval() time.Duration {
 	return 0
 }
 
+// Traffic is that of ebpf.Balancer. Other balancers count nothing.
+func (b *Balancer) Traffic() ([]*ebpf.Traffic, error) {
+	if e, ok := b.edgeBalancer.(*ebpf.Balancer); ok {
+		return e.Traffic()
+	}
+	return nil, nil
+}
+
 // OnHold passes connections that wait for a backend to hold. It reports whether all can wait: nftables and IPVS refuse them.
 func (b *Balancer) OnHold(hold func(ebpf.SYN)) bool {
 	e, ok := b.edgeBalancer.(*ebpf.Balancer)

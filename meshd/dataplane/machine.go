@@ -44,7 +44,7 @@ func machineConfig() ([]plan.Interface, []netip.AddrPort, dns.UpstreamOptions) {
 	var out []plan.Interface
 	if ifs, err := machine.PublishedInterfaces(); err == nil {
 		for _, i := range ifs {
-			out = append(out, plan.Interface(i))
+			out = append(out, plan.Interface{Name: i.Name, Addrs: i.Addrs})
 		}
 	}
 	return out, machine.NameServers(), dns.SystemUpstreamOptions(machine.ResolvConf)

@@ -3,13 +3,14 @@ package doctor
 import (
 	"net/netip"
 	"slices"
+
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // Advertised reports the addresses that a node advertises although its machine does not have them. Only its connections with other nodes
 // tell NAT from a mistake. A worker that examines itself gets no tunnel packets, but answers to its gossip also go to that address.
 func Advertised(foreign []netip.Addr, ways []Connection) (out []Finding) {
-	const advice = "unless NAT forwards it to this machine, correct --advertise-addr or --data-path-addr: leave the swarm and join again, " +
-		"or on its only manager run meshctl swarm init --force-new-cluster --advertise-addr ADDRESS"
+	const advice = "unless NAT forwards it to this machine, correct it here: meshctl swarm reconnect --advertise-addr ADDRESS"
 	for _, a := range foreign {
 		f := problem("address", advice, "this node advertises %s, which is not an address of this machine, and no packet of another node arrives", a)
 		switch {
@@ -21,4 +22,10 @@ func Advertised(foreign []netip.Addr, ways []Connection) (out []Finding) {
 		out = append(out, f)
 	}
 	return out
+}
+
+// AddressLost reports that the machine no longer has an address of its node. instead may replace it, or is zero.
+func AddressLost(instead netip.Addr) Finding {
+	return problem("address", "bring its interface back, or run here: "+report.Readdress(instead),
+		"this machine no longer has the address of its node, so other nodes cannot reach its tasks")
 }

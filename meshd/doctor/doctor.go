@@ -118,6 +118,10 @@ const certificateWarning = 7 * 24 * time.Hour
 // Certificate checks a node's certificate.
 func Certificate(expires, now time.Time) Finding {
 	left := expires.Sub(now)
+	if left < 0 {
+		return problem("certificate", "check the clock; if the certificates of most managers have expired, run on each manager: meshctl swarm reconnect",
+			"it expired at %s", expires.Format(time.RFC3339))
+	}
 	if left < certificateWarning {
 		return problem("certificate", "nodes renew it at half of its validity: check the node's log for why meshd cannot reach a manager, and check its clock",
 			"it expires at %s", expires.Format(time.RFC3339))
@@ -172,7 +176,7 @@ func Quorum(managers, reachable int, leader bool) Finding {
 		return problem("quorum", "if that lasts, see journalctl -u meshd on the managers, and check that all of them reach each other and have free disk space",
 			"%d of %d managers are reachable, but no leader responds", reachable, managers)
 	case !leader:
-		return problem("quorum", "bring managers back; if they are lost for good: meshctl swarm init --force-new-cluster on one of those left",
+		return problem("quorum", "see below why each is silent; only if they are lost for good: meshctl swarm init --force-new-cluster on one of those left",
 			"%d of %d managers are reachable, %d are needed", reachable, managers, need)
 	case reachable < managers:
 		return problem("quorum", "bring them back, or demote and remove them", "%d of %d managers are unreachable", managers-reachable, managers)
@@ -182,3 +186,8 @@ func Quorum(managers, reachable int, leader bool) Finding {
 
 // Inactive reports why a node that has joined a swarm does not take part in it.
 func Inactive(why, advice string) Finding { return problem("swarm", advice, "%s", why) }
+
+// Silent reports why another node does not respond.
+func Silent(name, why, advice string) Finding {
+	return problem("peer", advice, "%s at %s", name, why)
+}

@@ -28,13 +28,15 @@ func clock() Finding {
 	return passed(check, "the clock is synchronised")
 }
 
-// minFreeSpace is the free space under which a manager may stop: its log, a snapshot and the next one have to fit.
-const minFreeSpace = 1 << 30
+// DiskLimits returns the free bytes and inodes below which a disk is low: a tenth of it, but no more than a fixed amount.
+func DiskLimits(fs *unix.Statfs_t) (bytes, inodes uint64) {
+	return min(fs.Blocks*uint64(fs.Frsize)/10, 10e9), min(fs.Files/10, 100_000)
+}
 
 // disk reports whether there is space for the state of a manager.
-func disk(dir string) Finding {
+func disk(c Config) Finding {
 	const check = "disk"
-	dir = cmp.Or(dir, "/var/lib/meshd")
+	dir := cmp.Or(c.StateDir, "/var/lib/meshd")
 	var fs unix.Statfs_t
 	err := unix.Statfs(dir, &fs)
 	for errors.Is(err, os.ErrNotExist) && dir != "/" { // meshd makes it
@@ -44,9 +46,17 @@ func disk(dir string) Finding {
 	if err != nil {
 		return unseen(check, err)
 	}
-	free := fs.Bavail * uint64(fs.Bsize)
-	if free < minFreeSpace {
-		return problem(check, "make room: managers stop when they cannot write, e.g. docker system prune", "%d MiB are free in %s", free>>20, dir)
+	free := fs.Bavail * uint64(fs.Frsize)
+	bytes, inodes := DiskLimits(&fs)
+	if c.Installing {
+		bytes, inodes = 1<<30, 1 // the log, a snapshot and the next one
+	}
+	if fs.Files > 0 && fs.Ffree < inodes {
+		return problem(check, "delete small files: managers stop when they cannot write", "%d inodes are free in %s", fs.Ffree, dir)
+	}
+	if free < bytes {
+		return problem(check, "make room: managers stop when they cannot write; `du -xh -d 5 $(stat -c %m "+dir+") | sort -h | tail -n 20`"+
+			" lists the largest directories", "%d MiB are free in %s", free>>20, dir)
 	}
 	return passed(check, "%d GiB are free in %s", free>>30, dir)
 }

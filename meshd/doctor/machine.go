@@ -31,6 +31,8 @@ type Config struct {
 	Ports ports.Ports
 	// Free checks that they are free. It is false if a node is already listening on them.
 	Free bool
+	// Installing accepts a low disk as long as a manager's state fits.
+	Installing bool
 	// BesideSwarm allows the engine to be in a Docker swarm.
 	BesideSwarm bool
 	// Forwarded are the addresses that NAT forwards to this machine.
@@ -39,7 +41,7 @@ type Config struct {
 
 // Machine examines the local machine.
 func Machine(ctx context.Context, c Config) []Finding {
-	out := []Finding{kernel(), cgroups(), bpf(), tunnel(), wireGuard(), filter(), conntrack(), mtu(), clock(), disk(c.StateDir)}
+	out := []Finding{kernel(), cgroups(), bpf(), tunnel(), wireGuard(), filter(), conntrack(), mtu(), clock(), disk(c)}
 	out = append(out, engine(ctx, c)...)
 	if c.Free {
 		for _, p := range c.Ports.List() {
@@ -49,6 +51,9 @@ func Machine(ctx context.Context, c Config) []Finding {
 	out = append(out, exposure(c.Ports.DataPath, c.Forwarded))
 	return append(out, firewall(c.Ports)...)
 }
+
+// Settings runs the cheap checks of Machine whose results can change while meshd runs.
+func Settings(p ports.Ports) []Finding { return append(firewall(p), conntrack()) }
 
 func kernel() Finding {
 	var name unix.Utsname

@@ -17,9 +17,9 @@ func UnmountedData(node string, all []unmounted.Data, err error) (out []Finding)
 		disposable := "if it is disposable, add a mount without a source: type=volume,target=" + d.Path
 		var f Finding
 		switch {
-		case len(d.Strays) == 0 && !d.Running:
+		case len(d.Strays) == 0 && !d.Running && !d.Filled:
 			continue
-		case len(d.Strays) == 0:
+		case len(d.Strays) == 0 && d.Running:
 			f = passed(check, "service %s writes to its image's VOLUME %s, and each new task starts without that data", d.Service, d.Path)
 			f.Advice = "to keep it, copy it to a named volume and mount that there; " + disposable
 		case d.Running:

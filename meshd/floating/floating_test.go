@@ -104,7 +104,7 @@ func (r *rig) want(mode announce.Mode) {
 	if modes, err := announce.Modes(); err != nil || modes[r.addr.Addr] != mode {
 		r.Fatalf("the kernel has %v (%v), want mode %d", modes, err, mode)
 	}
-	if own, err := machine.PublishedInterfaces(); err != nil || fmt.Sprint(own) != "[{eth0 [192.0.2.1]}]" {
+	if own, err := machine.PublishedInterfaces(); err != nil || fmt.Sprint(own) != "[{eth0 [192.0.2.1] [192.0.2.0/24]}]" {
 		r.Errorf("the machine's own addresses are %v (%v), want no floating one", own, err)
 	}
 }

@@ -34,6 +34,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/journal"
 	"github.com/meshd/meshd/orchestrator/leader/sleep"
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/stats"
@@ -82,8 +83,13 @@ type Manager struct {
 	// nodeID, addr, keeper and version are those of Config.
 	nodeID, addr, version string
 	keeper                *certs.Keeper
-	// broken receives the error after which this replica cannot apply changes any more.
-	broken chan error
+	client                *rpc.Client
+	// simulated is set if the addresses of nodes are not those of a real network.
+	simulated bool
+	// instance is random. It tells this manager from its clone.
+	instance string
+	// broken receives the error after which this replica cannot apply changes any more, and replaced an rpc.ErrClone.
+	broken, replaced chan error
 }
 
 // Config configures a Manager.
@@ -122,13 +128,13 @@ func Open(cfg Config) (*Manager, error) {
 		store:  store.New(),
 		server: rpc.NewServer(rpc.Config{Keeper: cfg.Keeper, Network: cfg.Network, Logger: cfg.Logger}),
 		log:    cfg.Logger,
-		nodeID: cfg.NodeID, addr: cfg.Addr, version: cfg.Version, keeper: cfg.Keeper,
-		broken: make(chan error, 1),
+		nodeID: cfg.NodeID, addr: cfg.Addr, version: cfg.Version, keeper: cfg.Keeper, simulated: cfg.Network != nil,
+		client: cfg.Client, instance: store.NewID(), broken: make(chan error, 1), replaced: make(chan error, 1),
 	}
 	mgr.journal = journal.New(mgr.store) // before raft restores its log, so that the journal has those changes, too
 	mgr.stats = stats.New(mgr.store)
 	raft, err := consensus.Open(consensus.Config{
-		Dir: cfg.RaftDir, Vault: cfg.Vault, NodeID: cfg.NodeID, Addr: cfg.Addr,
+		Dir: cfg.RaftDir, Reserve: limits.RaftReserve, Vault: cfg.Vault, NodeID: cfg.NodeID, Addr: cfg.Addr,
 		Store: mgr.store, Server: mgr.server, Client: cfg.Client, Logger: cfg.Logger,
 		Fatal: func(err error) { mgr.broken <- err },
 	})
@@ -151,13 +157,14 @@ func Open(cfg Config) (*Manager, error) {
 	mgr.dispatcher = dispatcher.New(dispatcher.Config{
 		Config: nodes, Barrier: raft.Barrier, Electing: raft.Electing,
 		Revokes: revocation.Find, RevocationsFile: filepath.Join(cfg.RaftDir, "revocations.json"),
+		Responds: func(ctx context.Context, node string) bool { return mgr.hub.Responds(ctx, node) }, ReportClone: mgr.reportClone,
 	})
 	mgr.dispatcher.Register(mgr.server)
 	leader := func() (rpc.Caller, string) { _, addr := raft.Leader(); return cfg.Client, addr }
 	mgr.fence = fence.NewServer(fence.Config{Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Log: cfg.Logger})
 	mgr.fence.Register(mgr.server)
 	mgr.hub = tunnel.NewHub(tunnel.HubConfig{
-		Self: func() string { return mgr.memberAddrs()[cfg.NodeID] }, Managers: mgr.addrs,
+		Self: func() string { return cfg.Addr }, Managers: mgr.addrs,
 		Sessions: mgr.dispatcher, Caller: cfg.Client, Down: mgr.down,
 		Incoming: mgr.server.Tunnels(), PeerOf: rpc.PeerOf, Logger: cfg.Logger,
 	})
@@ -179,7 +186,9 @@ func Open(cfg Config) (*Manager, error) {
 	target.Register(mgr.server)
 	portcheck.Register(mgr.server, mgr.store)
 	secrets.Register(mgr.server, mgr.store)
-	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft), certs.RoleManager, certs.RoleWorker)
+	mgr.server.Handle(protocol.PathServers, volumes.Servers(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
+	inventory := volumes.Inventory(mgr.store, raft, raft.Barrier, mgr.dispatcher.AnnounceStamp)
+	mgr.server.Handle(protocol.PathVolumes, inventory, certs.RoleManager, certs.RoleWorker)
 	mgr.server.Handle(protocol.PathAddresses, floating.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	mgr.server.Handle(conditions.Path, conditions.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	mgr.web = webstorage.New(webstorage.Config{
@@ -191,6 +200,7 @@ func Open(cfg Config) (*Manager, error) {
 		File: filepath.Join(cfg.RaftDir, "outage.json"), Log: cfg.Logger,
 	})
 	mgr.notifier.Register(mgr.server)
+	mgr.registerMachines()
 	if err := mgr.server.Listen(cfg.ListenAddr); err != nil {
 		return nil, errors.Join(fmt.Errorf("listen on the control port: %w", err), raft.Close())
 	}
@@ -215,6 +225,15 @@ func (m *Manager) Nodes() http.RoundTripper { return m.hub }
 // Wake implements api.Control.
 func (m *Manager) Wake(ctx context.Context, serviceID, cause string) error {
 	return m.sleep.Wake(ctx, serviceID, cause)
+}
+
+// WhyAwake implements api.Control.
+func (m *Manager) WhyAwake(ctx context.Context, serviceIDs []string) map[string]string {
+	texts := map[string]string{}
+	for id, why := range m.sleep.WhyAwake(ctx, serviceIDs) {
+		texts[id] = why.String()
+	}
+	return texts
 }
 
 // Bulk returns the listener for bulk connections to the control port.
@@ -265,6 +284,15 @@ func (m *Manager) Routes() map[string][]certs.Role { return m.server.Routes() }
 // Renew renews this manager's own certificate. It needs no connection, which an expired certificate would not allow.
 func (m *Manager) Renew(ctx context.Context, k *certs.Keeper) error { return m.admission.Renew(ctx, k) }
 
+// RenewAlone renews this manager's certificate for a short time, without a quorum.
+func (m *Manager) RenewAlone(ctx context.Context) error {
+	state, err := m.Replay()
+	if err != nil {
+		return err
+	}
+	return m.admission.RenewAlone(ctx, state, m.keeper)
+}
+
 // SetExclusive refuses requests from all other managers, or accepts them again; see admission.Authorizer.
 func (m *Manager) SetExclusive(on bool) { m.authorizer.SetExclusive(on) }
 
@@ -274,7 +302,7 @@ func (m *Manager) AddrOf(id string) string { return m.memberAddrs()[id] }
 // Peers returns the managers in the form of Docker's API.
 func (m *Manager) Peers() []swarm.Peer {
 	var out []swarm.Peer
-	for _, member := range m.Members() {
+	for _, member := range m.Located() {
 		out = append(out, swarm.Peer{NodeID: member.ID, Addr: member.Addr})
 	}
 	return out
@@ -296,6 +324,8 @@ func (m *Manager) Run(ctx context.Context) error {
 		select {
 		case err := <-m.broken:
 			return fmt.Errorf("this manager's replica failed: %w", err)
+		case err := <-m.replaced:
+			return err
 		case <-ctx.Done():
 			return nil
 		}

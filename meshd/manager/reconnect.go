@@ -2,70 +2,94 @@ package manager
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
-	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/meshd/backup/reconnect"
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+	"github.com/meshd/meshd/orchestrator/transport/reconnect"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 const (
-	// reconnectAll is how long after a restore all nodes are called, since they may not count as down yet. Later, only nodes that are down are called.
-	reconnectAll = time.Minute
-	// reconnectFast and reconnectSlow are the pauses between two rounds, and reconnectEnd is when they end.
-	reconnectFast, reconnectSlow = 2 * time.Second, 30 * time.Second
-	reconnectEnd                 = 30 * 24 * time.Hour
+	// reconnectFast is the pause between two rounds during the first reconnectHurry of a term, and reconnectSlow the one after that.
+	reconnectFast, reconnectSlow, reconnectHurry = 2 * time.Second, 30 * time.Second, time.Minute
+	// reconnectEnd is how long a node is called after it went down, or after a restore.
+	reconnectEnd = 30 * 24 * time.Hour
 	// reconnectsAtOnce limits the calls at the same time.
 	reconnectsAtOnce = 64
 )
 
-// reconnectNodes calls the nodes of a restored swarm that have not come back.
+// reconnectNodes calls the workers that may not know this manager's address, because it has moved or was restored from a backup.
 func (m *Manager) reconnectNodes(ctx context.Context) error {
 	own, err := netip.ParseAddrPort(m.addr)
-	if err != nil {
+	if err != nil || m.simulated {
 		<-ctx.Done()
 		return nil //nolint:nilerr // a host name, in simulations only
 	}
-	for ctx.Err() == nil {
-		var since time.Duration
-		var nodes []netip.Addr
-		m.store.View(func(v *store.View) {
-			if c := v.Cluster(); c != nil && !c.Restored.IsZero() {
-				since = time.Since(c.Restored)
-				nodes = lostNodes(v, m.nodeID, since)
+	call := func(ctx context.Context, addr netip.Addr) (netip.AddrPort, error) {
+		return reconnect.Call(ctx, m.keeper, netip.AddrPortFrom(addr, own.Port()), own)
+	}
+	for began, pause := time.Now(), reconnectFast; tick.Wait(ctx, pause); {
+		elsewhere := map[netip.AddrPort]bool{}
+		rpc.AskAll(ctx, m.lostNodes(), rpc.Fanout{Parallel: reconnectsAtOnce}, call, func(_ int, session netip.AddrPort, _ error) {
+			if session.IsValid() && session != own { // errors are usual, since most of these machines are off
+				elsewhere[session] = true
 			}
 		})
-		var calls errgroup.Group
-		calls.SetLimit(reconnectsAtOnce)
-		for _, addr := range nodes {
-			calls.Go(func() error {
-				_ = reconnect.Call(ctx, m.keeper, netip.AddrPortFrom(addr, own.Port()), own) // most have a manager, or are gone
-				return nil
-			})
+		for addr := range elsewhere {
+			m.yieldTo(ctx, addr.String())
 		}
-		_ = calls.Wait() // never fails
-		pause := reconnectSlow
-		if since > 0 && since < reconnectAll {
-			pause = reconnectFast
+		if time.Since(began) > reconnectHurry {
+			pause = reconnectSlow
 		}
-		tick.Sleep(ctx, pause)
 	}
 	return nil
 }
 
-// lostNodes returns the addresses of nodes that may not know this manager.
-func lostNodes(v *store.View, self string, since time.Duration) (out []netip.Addr) {
-	if since > reconnectEnd {
-		return nil
-	}
-	for _, n := range v.Nodes() {
-		if n.ID != self && n.DataAddr.IsValid() && (since < reconnectAll || n.Status.State == swarm.NodeStateDown) {
-			out = append(out, n.DataAddr)
+// lostNodes returns the addresses of nodes without a session. The only manager knows these before they count as down.
+func (m *Manager) lostNodes() (out []netip.Addr) {
+	alone, connected := len(m.Members()) == 1, m.dispatcher.Nodes()
+	slices.Sort(connected)
+	m.store.View(func(v *store.View) {
+		for _, n := range v.Nodes() {
+			_, here := slices.BinarySearch(connected, n.ID)
+			lost := alone && !here
+			if n.Status.State == swarm.NodeStateDown {
+				lost = n.Why() != reasons.Left && min(time.Since(n.UpdatedAt), time.Since(v.Cluster().Restored)) < reconnectEnd
+			}
+			if lost && n.ID != m.nodeID && n.DataAddr.IsValid() {
+				out = append(out, n.DataAddr)
+			}
 		}
-	}
+	})
 	return out
+}
+
+// ReplacedError is the rpc.ErrClone of the only manager, which has no other way to learn where its cluster is.
+type ReplacedError struct{ By swarm.Peer }
+
+func (e *ReplacedError) Error() string {
+	return fmt.Sprintf("this machine is a copy of node %s, which runs at %s", e.By.NodeID, e.By.Addr)
+}
+
+// Unwrap returns the class.
+func (*ReplacedError) Unwrap() error { return rpc.ErrClone }
+
+// yieldTo ends the only manager if all its workers have followed a second machine with its identity, which is at addr.
+func (m *Manager) yieldTo(ctx context.Context, addr string) {
+	g, err := Greet(ctx, m.client, addr, m.addr)
+	followed := slices.ContainsFunc(m.dispatcher.Nodes(), func(id string) bool { return id != m.nodeID })
+	if err != nil || g.NodeID != m.nodeID || g.Instance == m.instance || followed || len(m.Members()) > 1 {
+		return
+	}
+	select {
+	case m.replaced <- &ReplacedError{swarm.Peer{NodeID: m.nodeID, Addr: addr}}:
+	default:
+	}
 }

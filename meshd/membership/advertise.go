@@ -29,7 +29,7 @@ func addressWarnings(rec node.Record, from netip.Addr) (out []string) {
 			seen = fmt.Sprintf(", and the manager sees it as %s", from)
 		}
 		out = append(out, fmt.Sprintf("this node advertises %s, which is not an address of this machine%s; "+
-			"unless NAT forwards that address here, leave the swarm and correct --advertise-addr or --data-path-addr", a, seen))
+			"unless NAT forwards that address here, correct it: meshctl swarm reconnect --advertise-addr ADDRESS", a, seen))
 	}
 	return out
 }

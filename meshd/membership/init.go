@@ -70,7 +70,7 @@ func (m *Membership) Init(ctx context.Context, r swarm.InitRequest) (string, err
 	if err != nil {
 		return "", err
 	}
-	rec.NodeID, rec.ClusterID = found.NodeID, found.ClusterID
+	rec.NodeID, rec.ClusterID, rec.Hardware = found.NodeID, found.ClusterID, m.cfg.HardwareID
 	k, err := certs.Create(m.cfg.Dir.Certificates(), found.KeyPEM, found.CertPEM, found.RootPEM)
 	if err != nil {
 		return "", fmt.Errorf("save the node's certificate: %w", err)

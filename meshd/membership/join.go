@@ -77,7 +77,7 @@ func (m *Membership) Join(ctx context.Context, r swarm.JoinRequest) error {
 		return m.explainFirewall(ctx, r.RemoteAddrs, m.explainPort(r.RemoteAddrs, err))
 	}
 	rec.NodeID, rec.ClusterID, rec.Managers, rec.DataPathPort = in.NodeID, in.ClusterID, in.Managers, in.DataPathPort
-	rec.GossipPort, rec.WireGuardPort = in.GossipPort, in.WireGuardPort
+	rec.GossipPort, rec.WireGuardPort, rec.Hardware = in.GossipPort, in.WireGuardPort, m.cfg.HardwareID
 	k, err := certs.Create(m.cfg.Dir.Certificates(), in.KeyPEM, in.CertPEM, in.RootPEM)
 	if err != nil {
 		return fmt.Errorf("save the node's certificate: %w", err)

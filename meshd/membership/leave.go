@@ -29,10 +29,17 @@ func (m *Membership) Leave(ctx context.Context, force bool) error {
 		if err := m.mayErase(failure); err != nil && !force {
 			return err
 		}
+		if err := m.forgetProjectsIf(errors.Is(failure, rpc.ErrClone)); err != nil {
+			return err
+		}
+		m.reportLeaving(ctx, failure)
 		m.cfg.Dataplane.Leave()
 		return errors.Join(m.cfg.Engine.RemoveAll(ctx), m.forget())
 	}
 	if err := n.Leave(ctx, force); err != nil && !force {
+		return err
+	}
+	if err := m.forgetProjectsIf(n.Unconfirmed()); err != nil {
 		return err
 	}
 	handOver(ctx, n)
@@ -59,7 +66,9 @@ func (m *Membership) mayErase(failure error) error {
 		return rpc.Errorf(errdefs.ErrUnavailable,
 			"Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this message.")
 	}
-	if _, err := os.Stat(m.cfg.Dir.Raft()); err == nil {
+	if _, err := os.Stat(m.cfg.Dir.Raft()); err == nil && errors.Is(failure, rpc.ErrClone) {
+		return rpc.Errorf(errdefs.ErrUnavailable, "Leaving erases this copy of a manager's state. Use `--force` to ignore this message.")
+	} else if err == nil {
 		return rpc.Errorf(errdefs.ErrUnavailable,
 			"This manager cannot rejoin the swarm yet and keeps trying. Leaving erases its state. Use `--force` to ignore this message.")
 	}

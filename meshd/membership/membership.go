@@ -44,6 +44,8 @@ type Config struct {
 	EngineSocket string
 	// Erase removes what other parts have stored about the swarm, when the node leaves it. It may be nil.
 	Erase func() error
+	// ForgetProjects keeps a clone that leaves from returning projects to Compose, which would start them there. It may be nil.
+	ForgetProjects func() error
 
 	// BesideSwarm allows an engine that is in a Docker swarm.
 	BesideSwarm bool
@@ -92,6 +94,7 @@ func New(ctx context.Context, cfg Config) *Membership {
 
 // Close stops the node. Its containers keep running.
 func (m *Membership) Close() {
+	m.releaseClone()
 	if n := m.Node(); n != nil {
 		n.Stop()
 	}

@@ -209,7 +209,9 @@ func TestManagerRemovedBeforeItsCertificateExpiredErasesRaft(t *testing.T) {
 func (m *testMachine) expireCertificate(manager *testMachine) {
 	m.t.Helper()
 	vault, err := certs.OpenVault(m.cfg.Dir.Raft(), nil, false)
-	m.must(err)
+	if m.keepsRaft() {
+		m.must(err)
+	}
 	k, err := certs.Load(m.cfg.Dir.Certificates(), vault)
 	m.must(err)
 	var ca *certs.CA

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // start runs a node in the background and makes it the one that Node returns.
@@ -30,6 +31,8 @@ func (m *Membership) replace(old *node.Node, reason error) {
 	case errors.Is(reason, node.ErrMoved):
 		m.log.Info("address changed, restarting node", "reason", reason)
 		next = m.move
+	case errors.Is(reason, rpc.ErrClone):
+		next = m.holdBackNode
 	case errors.Is(reason, node.ErrRefused):
 		next = m.dismiss
 	case reason != nil && !errors.Is(reason, context.Canceled):
@@ -171,14 +174,25 @@ func (m *Membership) retry(ctx context.Context, try func(context.Context) error)
 // move starts a node at the machine's new address.
 func (m *Membership) move(ctx context.Context, old *node.Node) {
 	rec, _ := old.CurrentAddresses()
-	if err := rec.Save(m.cfg.Dir); err != nil {
-		m.log.Error("cannot save the node's new address", "error", err)
+	_ = m.retry(ctx, func(context.Context) error { // fails only when ctx ends
+		if err := m.restartAt(old, rec); !errors.Is(err, rpc.ErrClone) {
+			return err
+		}
+		return nil
+	})
+}
+
+// restartAt replaces a node that has ended with one at other addresses.
+func (m *Membership) restartAt(old *node.Node, rec node.Record) error {
+	cfg, former := m.cfg.Config, old.Record()
+	cfg.Resumed, cfg.NewAddress = old.Unconfirmed(), true
+	if saved, _ := node.Load(m.cfg.Dir); saved != nil && cfg.Resumed { // no manager has accepted the addresses of old
+		former = *saved
 	}
-	var next *node.Node
-	if m.retry(ctx, func(context.Context) (err error) {
-		next, err = node.Open(m.cfg.Config, rec, old.Keeper, old.Vault)
-		return err
-	}) == nil {
-		m.start(next)
+	err := m.startUnlessClone(cfg, former, rec, old.Keeper, old.Vault)
+	if errors.Is(err, rpc.ErrClone) {
+		m.setFailure(err)
+		m.setNode(nil)
 	}
+	return err
 }

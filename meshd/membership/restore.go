@@ -145,6 +145,7 @@ func (m *Membership) restoredAddresses(r api.RestoreRequest, before previousIden
 	if before.keyPEM == nil || r.AdvertiseAddr != "" || r.ListenAddr != "" || r.DataPathAddr != "" {
 		return node.Addresses(m.cfg.Ports.Control, r.ListenAddr, r.AdvertiseAddr, r.DataPathAddr)
 	}
+	before.record.Clone, before.record.Hardware = "", "" // the user has chosen this machine
 	return before.record, nil
 }
 
@@ -270,6 +271,7 @@ func (m *Membership) takeOver(ctx context.Context, old *node.Node, id string, un
 		m.cfg.Dataplane.Leave()
 		m.removeTasks(ctx)
 	}
+	m.releaseClone()
 	err = m.resume(unlock)
 	m.setFailure(err)
 	if err != nil {

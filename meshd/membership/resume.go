@@ -12,7 +12,6 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/base/tick"
-	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -38,6 +37,7 @@ func (m *Membership) Run(ctx context.Context, err error) error {
 		switch {
 		case errors.Is(err, certs.ErrLocked):
 			m.log.Warn("this manager is locked, waiting for \"docker swarm unlock\"")
+		case errors.Is(err, rpc.ErrClone): // a user decides
 		case err != nil:
 			pause := backoff.Delay(attempt)
 			m.log.Error("cannot rejoin swarm, trying again", "in", pause, "error", err)
@@ -59,7 +59,7 @@ func (m *Membership) Run(ctx context.Context, err error) error {
 // tryResume makes one attempt, unless the node is already in a swarm. A locked manager needs the unlock key.
 func (m *Membership) tryResume(unlock certs.UnlockKey) error {
 	defer m.lock.resume()()
-	if m.Node() != nil {
+	if n, failure := m.state(); n != nil || errors.Is(failure, rpc.ErrClone) {
 		return nil
 	}
 	err := m.resume(unlock)
@@ -69,6 +69,11 @@ func (m *Membership) tryResume(unlock certs.UnlockKey) error {
 
 // resume starts the node that the Record on disk describes, if there is one.
 func (m *Membership) resume(unlock certs.UnlockKey) error {
+	return m.resumeWith(unlock, node.Readdress{})
+}
+
+// resumeWith is resume at the addresses that a user has named.
+func (m *Membership) resumeWith(unlock certs.UnlockKey, to node.Readdress) error {
 	if err := m.installRestored(); err != nil {
 		return err
 	}
@@ -87,10 +92,27 @@ func (m *Membership) resume(unlock certs.UnlockKey) error {
 	if vault, err = m.endDemotion(k, vault); err != nil {
 		return err
 	}
-	if ifs, err := machine.Interfaces(); err == nil {
-		*rec, _ = rec.Moved(ifs) // the addresses may have changed while the daemon was stopped
+	if rec.Clone != "" {
+		return m.holdBack(*rec, k, vault)
 	}
-	n, err := node.Open(m.cfg.Config, *rec, k, vault)
+	now, err := rec.AtCurrentAddress(to) // the addresses may have changed while the daemon was stopped
+	if err != nil {
+		return err
+	}
+	cfg := m.cfg.Config
+	cfg.Resumed, cfg.NewAddress = true, !now.SameAddresses(*rec) || now.LacksAddress() || rec.OtherHardware(cfg)
+	return m.startUnlessClone(cfg, *rec, now, k, vault)
+}
+
+// startUnlessClone starts the node of rec, or holds this machine back. former is the record that the cluster knows.
+func (m *Membership) startUnlessClone(cfg node.Config, former, rec node.Record, k *certs.Keeper, vault *certs.Vault) error {
+	if err := node.FindOriginal(m.ctx, cfg, former, rec, k); errors.Is(err, rpc.ErrClone) {
+		former.Clone = err.Error()
+		return m.holdBack(former, k, vault)
+	} else if err != nil {
+		return err
+	}
+	n, err := node.Open(cfg, rec, k, vault)
 	if err != nil {
 		return err
 	}
@@ -125,7 +147,9 @@ func (m *Membership) Unlock(_ context.Context, text string) error {
 	if errors.Is(err, certs.ErrUnlockKey) {
 		return errUnlockKey
 	}
-	m.setFailure(err)
+	if m.setFailure(err); errors.Is(err, rpc.ErrClone) {
+		return err
+	}
 	if err != nil {
 		m.unlocked <- key // Run tries again after this request
 		return fmt.Errorf("the key is correct, but this node cannot rejoin its swarm yet and keeps trying: %w", err)

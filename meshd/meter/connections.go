@@ -12,7 +12,8 @@ import (
 	"github.com/meshd/meshd/overlay/sockdiag"
 )
 
-// maxSilence ends the use by a client of a published port. Without TCP keepalive, nothing else shows that its machine is gone.
+// Nothing shows that the machine of a silent client of a published port is gone. So its connection gets TCP keepalive once it has been
+// silent for the idle time. maxSilence ends the use where that fails.
 const maxSilence = 72 * time.Hour
 
 type socket struct {
@@ -28,14 +29,16 @@ type census struct {
 	owners  map[address]*service
 	sockets map[address]map[socket]sockdiag.Socket
 	found   map[socket]ebpf.Contact
+	silent  map[address]map[sockdiag.Socket]time.Duration
 	err     error
 }
 
 // scan finds the open connections and the last use of all services.
 func (m *Meter) scan() error {
 	c := census{Meter: m, owners: map[address]*service{}, sockets: map[address]map[socket]sockdiag.Socket{}, found: map[socket]ebpf.Contact{}}
+	c.silent = map[address]map[sockdiag.Socket]time.Duration{}
 	for _, s := range m.services {
-		s.open, s.pending = 0, false
+		s.open, s.pending, s.busy = 0, false, map[string]bool{}
 		for a, current := range s.backends {
 			if current || c.owners[a] == nil {
 				c.owners[a] = s
@@ -56,6 +59,11 @@ func (m *Meter) scan() error {
 	if c.err != nil {
 		return c.err
 	}
+	for at := range c.silent {
+		if err := c.probe(at); err != nil {
+			m.warn.Do(func() { m.cfg.Logger.Warn("cannot probe silent clients", "address", at.addr, "error", err) })
+		}
+	}
 	m.open, m.scanned = c.found, time.Now()
 	for _, s := range m.services {
 		maps.DeleteFunc(s.backends, func(_ address, current bool) bool { return !current })
@@ -75,14 +83,21 @@ func (c *census) count(k ebpf.Contact) bool {
 		return false
 	}
 	if s.pending = s.pending || k.Pending; k.Taken {
-		s.noteUse(k.Idle)
+		s.noteUse(k.Idle, k.Client)
 	}
 	if _, counted := c.found[socketOf(k)]; counted || !k.Local.IsValid() || !s.backends[backend] || !c.isOpen(k) {
 		return false
 	}
 	c.found[socketOf(k)] = k
 	s.open++
-	s.noteUse(0)
+	s.busy[s.tasks[backend]] = true
+	s.noteUse(0, k.Client)
+	if limit := max(s.after, interval); s.after > 0 && k.Local.Addr() == k.Backend && k.Idle >= limit {
+		if c.silent[backend] == nil {
+			c.silent[backend] = map[sockdiag.Socket]time.Duration{}
+		}
+		c.silent[backend][c.sockets[backend][socketOf(k)]] = limit
+	}
 	return true
 }
 
@@ -108,4 +123,13 @@ func (c *census) readSockets(at address) error {
 	return link.InContainer(ns, func() error {
 		return sockdiag.EachConnection(at.addr, func(_ *sockdiag.Conn, s sockdiag.Socket) { c.sockets[at][socket{at.vni, s.Local, s.Remote}] = s })
 	})
+}
+
+func (c *census) probe(at address) error {
+	ns, err := c.cfg.Namespace(at.vni, at.addr)
+	if ns == nil {
+		return err
+	}
+	defer ns.Close()
+	return sockdiag.KeepAlive(ns, c.silent[at])
 }

@@ -10,12 +10,15 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/time/rate"
 
 	"github.com/meshd/meshd/ipvs/ebpf"
@@ -47,6 +50,8 @@ type Config struct {
 	CPU func(service string) (float64, int)
 	// Held returns the number of connections that wait for a service.
 	Held func(service string) int
+	// Fit reports whether a task listens on no TCP port, and at which paths it has filled anonymous volumes.
+	Fit func(task string) (deaf bool, filled []string, _ error)
 	// File keeps the open connections that the load balancer has forgotten.
 	File   string
 	Logger *slog.Logger
@@ -153,7 +158,8 @@ func hasClients(n protocol.Network, s protocol.Service) bool {
 func (m *Meter) measure(ctx context.Context, q demand.Query) demand.Report {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.follow(m.cfg.Dataplane.View())
+	view := m.cfg.Dataplane.View()
+	m.follow(view)
 	scan := sync.OnceValue(m.scan)
 	proxies := sync.OnceValues(func() ([]map[string]web.Use, error) { return m.cfg.Proxies(ctx) })
 	report := demand.Report{}
@@ -172,17 +178,40 @@ func (m *Meter) measure(ctx context.Context, q demand.Query) demand.Report {
 				err = errors.New("cannot read the cgroups of its tasks")
 			}
 		}
+		open := s.open + m.cfg.Held(id)
+		if u.Connections = u.Requests + float64(open); open > 0 || q.Sleeping && s.pending {
+			u.Idle = 0
+		}
+		u.Idle, u.Client, u.Proxied = min(u.Idle, time.Since(s.used)), s.client, s.byRequest
+		if s.metric != "" {
+			u.Busy = append(u.Busy, slices.Collect(maps.Keys(s.busy))...)
+		}
+		if (q.Review || q.Sleeping) && u.Idle >= s.after {
+			err = errors.Join(err, m.review(view, id, &u))
+		}
 		if u.Partial = err != nil; u.Partial {
 			m.warn.Do(func() {
 				m.cfg.Logger.Warn("cannot measure load, service neither sleeps nor shrinks", "service", id, "error", err)
 			})
 		}
-		open := s.open + m.cfg.Held(id)
-		if u.Connections = u.Requests + float64(open); open > 0 || q.Sleeping && s.pending {
-			u.Idle = 0
-		}
-		u.Idle = min(u.Idle, time.Since(s.used))
 		report[id] = u
 	}
 	return report
+}
+
+// review adds what the running tasks of a service on this node have against its sleep.
+func (m *Meter) review(v agent.View, id string, u *demand.Use) error {
+	for _, t := range v.Tasks {
+		if t.Task.ServiceID != id || !agent.MaySleep(t) || t.Task.DesiredState != swarm.TaskStateRunning {
+			continue
+		}
+		deaf, filled, err := m.cfg.Fit(t.Task.ID)
+		if err != nil {
+			return err
+		}
+		if u.Deaf = u.Deaf || deaf; len(filled) > 0 {
+			u.Anonymous, u.Idle = strings.Join(filled, " and "), 0
+		}
+	}
+	return nil
 }

@@ -22,6 +22,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/test/eventually"
+
+	"github.com/moby/moby/api/types/swarm"
+	"golang.org/x/sys/unix"
 )
 
 var task, caller, gateway = netip.MustParseAddr("127.0.0.2"), netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.9")
@@ -55,6 +58,7 @@ func newNode(t *testing.T) *node {
 		Proxies:   func(context.Context) ([]map[string]web.Use, error) { return n.proxies, nil },
 		CPU:       func(string) (float64, int) { return 0, 0 },
 		Held:      func(string) int { return 0 },
+		Fit:       func(string) (bool, []string, error) { return true, []string{"/data"}, nil },
 	})
 	n.began = n.began.Add(-time.Hour)
 	n.set(1, db(false))
@@ -233,4 +237,35 @@ func TestSamplesOnlyWhileAwake(t *testing.T) {
 			t.Errorf("%d samples and idle for %v, want one that sees the job's use", scans, idle)
 		}
 	})
+}
+
+func TestFilledVolumeAlsoStopsEarlierLeaders(t *testing.T) {
+	n := newNode(t)
+	n.set(1, db(true))
+	own := protocol.Assignment{Task: swarm.Task{ID: "a", ServiceID: "db", DesiredState: swarm.TaskStateRunning}}
+	own.Service.Labels = db(true).Services[0].Labels
+	n.view.Tasks = []protocol.Assignment{own}
+	if u := n.use(true); u.Idle != 0 || u.Anonymous != "/data" || !u.Deaf {
+		t.Errorf("got %+v, want no idle time and both reasons", u)
+	}
+}
+
+func TestSilentClientsAreProbed(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	n := newNode(t)
+	_, server := n.connect(true)
+	n.must(server.(*net.TCPConn).SetKeepAlive(false))
+	raw, err := server.(*net.TCPConn).SyscallConn()
+	n.must(err)
+	for want, silence := range []time.Duration{time.Minute, time.Hour} {
+		n.table[0].Idle = silence
+		n.wantOpen("the connection counts", 1)
+		n.must(raw.Control(func(fd uintptr) {
+			if got, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_KEEPALIVE); got != want {
+				t.Errorf("after %v of silence, SO_KEEPALIVE is %d (%v), want %d", silence, got, err, want)
+			}
+		}))
+	}
 }

@@ -26,16 +26,22 @@ type service struct {
 	after  time.Duration // as in elastic.Idle
 	// listed is when it was last in the node's view, and used when it was last used.
 	listed, used time.Time
+	// client has made that use with a connection, or byRequest is set.
+	client    netip.Addr
+	byRequest bool
 	// awake says that it may fall asleep, and serves that a task on this node serves.
 	awake, serves bool
 	// proxied says that its requests pass the proxy, and wasProxied that they ever did.
 	proxied, wasProxied bool
 	// backends has the addresses of its tasks. Those that have left the view are false, and stay for one more scan.
 	backends map[address]bool
+	// tasks has the IDs for the addresses of its endpoints.
+	tasks map[address]string
 
 	// Results of the last scan.
 	open    int
 	pending bool
+	busy    map[string]bool // by task
 }
 
 type address struct {
@@ -43,9 +49,10 @@ type address struct {
 	addr netip.Addr
 }
 
-func (s *service) noteUse(ago time.Duration) {
+// noteUse records a connection of a client, or a request if there is none.
+func (s *service) noteUse(ago time.Duration, client netip.Addr) {
 	if ago < time.Since(s.used) {
-		s.used = time.Now().Add(-ago)
+		s.used, s.client, s.byRequest = time.Now().Add(-ago), client, !client.IsValid()
 	}
 }
 
@@ -56,6 +63,7 @@ func (m *Meter) follow(v agent.View) {
 		if s.awake, s.serves, s.proxied = false, false, false; s.after == 0 {
 			clear(s.backends)
 		}
+		clear(s.tasks)
 		for a := range s.backends {
 			s.backends[a] = false
 		}
@@ -99,7 +107,7 @@ func (m *Meter) followNetwork(n protocol.Network, local []protocol.Assignment) {
 	for _, e := range n.Endpoints {
 		if s := m.services[e.ServiceID]; s != nil {
 			for _, a := range e.Addrs {
-				s.backends[address{n.VNI, a}] = true
+				s.backends[address{n.VNI, a}], s.tasks[address{n.VNI, a}] = true, e.TaskID
 			}
 			s.serves = s.serves || e.State == protocol.EndpointServing && slices.ContainsFunc(local, func(t protocol.Assignment) bool { return t.Task.ID == e.TaskID })
 		}
@@ -112,7 +120,7 @@ func (m *Meter) list(id string, labels map[string]string) *service {
 		return nil
 	}
 	if m.services[id] == nil {
-		m.services[id] = &service{id: id, used: m.began, backends: map[address]bool{}}
+		m.services[id] = &service{id: id, used: m.began, backends: map[address]bool{}, tasks: map[address]string{}}
 	}
 	s := m.services[id]
 	idle, _ := elastic.IdleOf(labels) // managers have checked them
@@ -124,20 +132,21 @@ func (m *Meter) list(id string, labels map[string]string) *service {
 // requests returns the use that the proxies have seen.
 func (s *service) requests(proxies func() ([]map[string]web.Use, error), sleeping bool) (demand.Use, error) {
 	u := demand.Use{Idle: math.MaxInt64}
-	if !s.wasProxied || s.after == 0 && s.metric == elastic.CPU {
+	if !s.wasProxied {
 		return u, nil
 	}
 	reports, err := proxies()
-	if err != nil && (s.proxied || !errors.Is(err, os.ErrNotExist)) {
+	optional := s.after == 0 && s.metric == elastic.CPU // they only tell which tasks are busy
+	if err != nil && !optional && (s.proxied || !errors.Is(err, os.ErrNotExist)) {
 		return u, fmt.Errorf("HTTP proxy: %w", err)
 	}
 	for _, r := range reports {
 		if one, known := r[s.id]; sleeping && one.Awake {
 			return u, errors.New("an HTTP proxy still forwards its requests")
 		} else if known {
-			u.Idle, u.Requests = min(u.Idle, one.Idle), u.Requests+one.Requests
+			u.Idle, u.Requests, u.Busy = min(u.Idle, one.Idle), u.Requests+one.Requests, append(u.Busy, one.Busy...)
 		}
 	}
-	s.noteUse(u.Idle)
+	s.noteUse(u.Idle, netip.Addr{})
 	return u, nil
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/host/ports"
@@ -74,14 +75,21 @@ func (rec Record) Foreign() []netip.Addr {
 	return slices.DeleteFunc(slices.Compact([]netip.Addr{rec.AdvertiseAddr.Addr(), rec.DataAddr}), machine.Has)
 }
 
+// LacksAddress reports whether the machine had the advertised address, and does not have it now.
+func (rec Record) LacksAddress() bool {
+	return rec.AdvertiseDevice != "" && !machine.Has(rec.AdvertiseAddr.Addr())
+}
+
 // withDevices returns the record with the interfaces that have the node's addresses. An address behind address translation is on none of
 // them, and Moved never changes it.
 func (rec Record) withDevices(ifs []machine.Interface) Record {
-	if d := deviceOf(rec.AdvertiseAddr.Addr(), ifs); d != "" {
-		rec.AdvertiseDevice = d
+	if d, subnet := deviceOf(rec.AdvertiseAddr.Addr(), ifs); d != "" {
+		rec.AdvertiseDevice, rec.AdvertiseSubnet = d, subnet
+	} else if has, _ := deviceOf(rec.Behind, ifs); has == "" && rec.AdvertiseDevice == "" && len(ifs) > 0 {
+		rec.Behind = ifs[0].Addrs[0]
 	}
-	if d := deviceOf(rec.DataAddr, ifs); d != "" {
-		rec.DataDevice = d
+	if d, subnet := deviceOf(rec.DataAddr, ifs); d != "" {
+		rec.DataDevice, rec.DataSubnet = d, subnet
 	}
 	return rec
 }
@@ -89,19 +97,62 @@ func (rec Record) withDevices(ifs []machine.Interface) Record {
 // Moved returns the record with the current addresses of those interfaces if they no longer have the previous ones. It reports whether
 // an address has changed. An address is kept while its interface has none.
 func (rec Record) Moved(ifs []machine.Interface) (Record, bool) {
-	out := rec
-	advertise := follow(rec.AdvertiseAddr.Addr(), rec.AdvertiseDevice, ifs)
-	out.AdvertiseAddr = netip.AddrPortFrom(advertise, rec.AdvertiseAddr.Port())
-	out.DataAddr = follow(rec.DataAddr, rec.DataDevice, ifs)
-	if host, port, err := net.SplitHostPort(rec.ListenAddr); err == nil && host == rec.AdvertiseAddr.Addr().String() {
-		out.ListenAddr = net.JoinHostPort(advertise.String(), port)
-	}
-	return out, out.AdvertiseAddr != rec.AdvertiseAddr || out.DataAddr != rec.DataAddr
+	advertise := follow(rec.AdvertiseAddr.Addr(), rec.AdvertiseDevice, rec.AdvertiseSubnet, ifs)
+	out := rec.at(advertise, follow(rec.DataAddr, rec.DataDevice, rec.DataSubnet, ifs))
+	return out, !out.SameAddresses(rec)
 }
 
-// follow returns addr or, if the machine no longer has it, an address of the same family on the same interface.
-func follow(addr netip.Addr, device string, ifs []machine.Interface) netip.Addr {
-	if device == "" || deviceOf(addr, ifs) != "" {
+// SameAddresses reports whether other nodes know both records by the same addresses.
+func (rec Record) SameAddresses(o Record) bool {
+	return rec.AdvertiseAddr == o.AdvertiseAddr && rec.DataAddr == o.DataAddr
+}
+
+func (rec Record) at(advertise, data netip.Addr) Record {
+	if host, port, err := net.SplitHostPort(rec.ListenAddr); err == nil && host == rec.AdvertiseAddr.Addr().String() {
+		rec.ListenAddr = net.JoinHostPort(advertise.String(), port)
+	}
+	self := slices.Index(rec.Managers, swarm.Peer{NodeID: rec.NodeID, Addr: rec.AdvertiseAddr.String()})
+	rec.AdvertiseAddr, rec.DataAddr = netip.AddrPortFrom(advertise, rec.AdvertiseAddr.Port()), data
+	if rec.Managers = slices.Clone(rec.Managers); self >= 0 {
+		rec.Managers[self].Addr = rec.AdvertiseAddr.String()
+	}
+	return rec
+}
+
+// Readdress has the addresses or interfaces that a user has named for a node. Either may be empty.
+type Readdress struct{ Advertise, Data string }
+
+// AtCurrentAddress returns the record after Moved, with the addresses that a user has named. Only a node behind address translation may name an
+// address that the machine lacks, since a typo would cut the node off.
+func (rec Record) AtCurrentAddress(named Readdress) (Record, error) {
+	if ifs, err := machine.Interfaces(); err == nil {
+		rec, _ = rec.Moved(ifs)
+	}
+	advertise, data := named.Advertise, named.Data
+	if advertise+data == "" {
+		return rec, nil
+	}
+	if data == "" && rec.DataAddr != rec.AdvertiseAddr.Addr() {
+		data = rec.DataAddr.String()
+	}
+	to, err := Addresses(rec.AdvertiseAddr.Port(), "", cmp.Or(advertise, rec.AdvertiseAddr.String()), data)
+	switch {
+	case err != nil:
+		return rec, err
+	case to.AdvertiseAddr.Port() != rec.AdvertiseAddr.Port():
+		return rec, rpc.Errorf(errdefs.ErrInvalidArgument, "the control port stays %d: give the address without a port", rec.AdvertiseAddr.Port())
+	case len(to.Foreign()) > 0 && rec.AdvertiseDevice != "" && rec.DataDevice != "":
+		return rec, rpc.Errorf(errdefs.ErrInvalidArgument, "%s is not an address of this machine", to.Foreign()[0])
+	}
+	rec = rec.at(to.AdvertiseAddr.Addr(), to.DataAddr)
+	rec.AdvertiseDevice, rec.DataDevice = to.AdvertiseDevice, to.DataDevice
+	return rec, nil
+}
+
+// follow returns addr or, if the machine no longer has it, an address of the same family on the same interface. Failing that, it returns one
+// in the same subnet, since interfaces get new names. It takes no other: a private interface may only be late, and a public one is not safe.
+func follow(addr netip.Addr, device string, subnet netip.Prefix, ifs []machine.Interface) netip.Addr {
+	if has, _ := deviceOf(addr, ifs); device == "" || has != "" {
 		return addr
 	}
 	for _, i := range ifs {
@@ -110,15 +161,20 @@ func follow(addr netip.Addr, device string, ifs []machine.Interface) netip.Addr 
 			return i.Addrs[at]
 		}
 	}
+	for _, i := range ifs {
+		if at := slices.Index(i.Subnets, subnet); at >= 0 {
+			return i.Addrs[at]
+		}
+	}
 	return addr
 }
 
-// deviceOf returns the name of the interface with an address, or "" if there is none.
-func deviceOf(addr netip.Addr, ifs []machine.Interface) string {
+// deviceOf returns the name of the interface with an address and its subnet there, or zero values if there is none.
+func deviceOf(addr netip.Addr, ifs []machine.Interface) (string, netip.Prefix) {
 	for _, i := range ifs {
-		if slices.Contains(i.Addrs, addr) {
-			return i.Name
+		if at := slices.Index(i.Addrs, addr); at >= 0 {
+			return i.Name, i.Subnets[at]
 		}
 	}
-	return ""
+	return "", netip.Prefix{}
 }

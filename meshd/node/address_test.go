@@ -15,6 +15,7 @@ func TestMoved(t *testing.T) {
 		h := machine.Interface{Name: name}
 		for _, a := range addrs {
 			h.Addrs = append(h.Addrs, netip.MustParseAddr(a))
+			h.Subnets = append(h.Subnets, netip.PrefixFrom(netip.MustParseAddr(a), 24).Masked())
 		}
 		return h
 	}
@@ -37,6 +38,8 @@ func TestMoved(t *testing.T) {
 		"one more":          {before, []machine.Interface{on("eth0", "192.0.2.7", "192.0.2.1")}, "192.0.2.1:2377", "192.0.2.1", "0.0.0.0:2377"},
 		"to another device": {before, []machine.Interface{on("bond0", "192.0.2.1"), on("eth0", "192.0.2.9")}, "192.0.2.1:2377", "192.0.2.1", "0.0.0.0:2377"},
 		"a new lease":       {before, []machine.Interface{on("eth1", "198.51.100.1"), on("eth0", "2001:db8::1", "192.0.2.2")}, "192.0.2.2:2377", "192.0.2.2", "0.0.0.0:2377"},
+		"renamed":           {before, []machine.Interface{on("ens4", "198.51.100.1"), on("ens3", "192.0.2.2")}, "192.0.2.2:2377", "192.0.2.2", "0.0.0.0:2377"},
+		"another network":   {before, []machine.Interface{on("ens4", "198.51.100.1")}, "192.0.2.1:2377", "192.0.2.1", "0.0.0.0:2377"},
 		"none yet":          {before, []machine.Interface{on("eth1", "198.51.100.1"), on("eth0", "2001:db8::1")}, "192.0.2.1:2377", "192.0.2.1", "0.0.0.0:2377"},
 		"it listens there":  {listening, []machine.Interface{on("eth0", "192.0.2.2")}, "192.0.2.2:2377", "192.0.2.2", "192.0.2.2:2377"},
 		"behind a router":   {abroad, []machine.Interface{on("eth0", "192.0.2.2")}, "203.0.113.1:2377", "192.0.2.2", "0.0.0.0:2377"},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
@@ -41,6 +42,13 @@ func (n *Node) others() []swarm.Peer {
 		if p.NodeID != rec.NodeID {
 			out = append(out, p)
 		}
+	}
+	return out
+}
+
+func addrsOf(peers []swarm.Peer) (out []string) {
+	for _, p := range peers {
+		out = append(out, p.Addr)
 	}
 	return out
 }
@@ -84,6 +92,9 @@ const leaveTimeout = 10 * time.Second
 // Leave asks the managers to remove this node from the cluster. The last manager asks itself. Without force, they refuse if they would
 // lose their quorum.
 func (n *Node) Leave(ctx context.Context, force bool) error {
+	if n.Agent.MayBeClone() { // the managers would remove the original
+		return rpc.Errorf(errdefs.ErrUnavailable, "no manager has accepted this machine at its new address yet. Use `--force` to leave without telling them")
+	}
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	managers := n.others()

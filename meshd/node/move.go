@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
+	"slices"
 	"time"
+
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/host/machine"
@@ -53,33 +57,38 @@ func (n *Node) awaitMove(ctx context.Context) error {
 
 // CurrentAddresses returns the record with the machine's current addresses, and reports whether any of them has changed.
 func (n *Node) CurrentAddresses() (Record, bool) {
-	rec := n.Record()
 	ifs, err := machine.Interfaces()
 	if err != nil {
-		return rec, false
+		return n.Record(), false
 	}
-	if settled := rec.withDevices(ifs); settled.AdvertiseDevice != rec.AdvertiseDevice || settled.DataDevice != rec.DataDevice {
-		n.mu.Lock()
-		n.record.AdvertiseDevice, n.record.DataDevice = settled.AdvertiseDevice, settled.DataDevice
-		rec = n.record
-		n.mu.Unlock()
-		if err := rec.Save(n.cfg.Dir); err != nil {
-			n.log.Error("cannot save membership", "error", err)
-		}
+	n.changeRecord(func(rec *Record) { *rec = rec.withDevices(ifs) })
+	return n.Record().Moved(ifs)
+}
+
+// LostAddress reports whether the machine lacks an address that it had, and that Moved cannot follow. If that is only the advertised one,
+// it also returns the address from which the machine calls the managers.
+func (n *Node) LostAddress(ctx context.Context) (instead netip.Addr, lost bool) {
+	rec := n.Record()
+	if rec.DataAddr != rec.AdvertiseAddr.Addr() && rec.DataDevice != "" && !machine.Has(rec.DataAddr) {
+		return instead, true
 	}
-	return rec.Moved(ifs)
+	if lost = rec.LacksAddress(); lost {
+		instead, _ = machine.SourceTowards(ctx, addrsOf(append(n.others(), n.preferred()...)), n.cfg.Ports.Control)
+	}
+	return instead, lost
 }
 
 // keepRaftAddress reports this manager's new address to the leader after a move. The leader connects to the address before it uses it.
 // keepRaftAddress returns when raft has the address.
 func (n *Node) keepRaftAddress(ctx context.Context) error {
+	var err error // after an error, the address may be in an entry that is never committed
 	for ctx.Err() == nil {
 		rec := n.Record()
-		if at := n.Manager.AddrOf(rec.NodeID); at == rec.AdvertiseAddr.String() {
+		if at := n.Manager.AddrOf(rec.NodeID); at == rec.AdvertiseAddr.String() && err == nil {
 			return nil
 		} else if at != "" { // without an address, the manager is still joining
 			n.log.Info("reporting new address to the managers", "address", rec.AdvertiseAddr, "before", at)
-			if err := n.reportAddress(ctx, rec); err != nil {
+			if err = n.reportAddress(ctx, rec); err != nil {
 				n.log.Warn("cannot report new address to the managers yet", "error", err, "retry", moveRetry)
 			}
 		}
@@ -95,7 +104,11 @@ func (n *Node) reportAddress(ctx context.Context, rec Record) error {
 	if n.Manager.IsLeader() {
 		return n.Manager.AddVoter(ctx, rec.NodeID, rec.AdvertiseAddr.String())
 	}
-	return tryManagers(ctx, n.others(), func(addr string) error {
+	managers := n.others()
+	if id, addr := n.Manager.Leader(); id != "" { // the others may have moved, too
+		managers = slices.Insert(managers, 0, swarm.Peer{NodeID: id, Addr: addr})
+	}
+	return tryManagers(ctx, managers, func(addr string) error {
 		ctx, cancel := context.WithTimeout(ctx, StartTimeout/3)
 		defer cancel()
 		return admission.JoinRaft(ctx, n.Client, addr, rec.AdvertiseAddr.String())

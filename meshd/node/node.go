@@ -14,8 +14,10 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -67,6 +69,7 @@ type Firewall interface {
 	Join(p ports.Ports, managers []swarm.Peer)
 	SetManagers([]swarm.Peer)
 	SetNodes([]protocol.Node)
+	Allow([]netip.Addr) error
 	Leave()
 }
 
@@ -96,6 +99,10 @@ type Config struct {
 	Ports ports.Ports
 	// Moved receives a value when the machine's addresses may have changed.
 	Moved <-chan struct{}
+	// Resumed is set for the first node of a daemon, and NewAddress for one that the managers know by another address or hardware.
+	Resumed, NewAddress bool
+	// HardwareID is machine.HardwareID.
+	HardwareID string
 	// Credentials has the credential helpers for registries. It may be nil.
 	Credentials *credentials.Helpers
 	// Version is the version of meshd.
@@ -122,7 +129,9 @@ type Config struct {
 // | keys      | reports of WireGuard keys      | Stop           |
 // | networks  | reports of new routes          | Stop           |
 // | monitor   | reports of conditions          | Stop           |
-// | reconnect | calls of restored managers     | Stop           |
+// | reconnect | calls of managers              | Stop           |
+// | search    | the search for managers        | Stop           |
+// | settle    | the record's new address       | done, or Stop  |
 // | demotion  | detection of a restore         | Stop           |
 // | watcher   | err, done                      | the others     |
 type Node struct {
@@ -149,10 +158,22 @@ type Node struct {
 	// role and trust receive the role and the issuer that the managers want in this node's certificate.
 	role  chan swarm.NodeRole
 	trust chan protocol.Trust
+	// provisional is set while the certificate is one of Manager.RenewAlone.
+	provisional atomic.Bool
+	// listed is set if the last view has this node at its data address.
+	listed atomic.Bool
 
+	// saving is held while the record is saved. It is taken before mu.
+	saving sync.Mutex
 	mu     sync.Mutex
 	record Record
 	err    error // the reason why the node has ended
+	// hints are the addresses of Reconnect, which count until hintsUntil.
+	hints      []string
+	hintsUntil time.Time
+	// clone is the address of the copy of this machine that has last called, at cloneSeen.
+	clone     netip.Addr
+	cloneSeen time.Time
 
 	stop context.CancelFunc
 	done chan struct{}
@@ -163,6 +184,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	if err := os.MkdirAll(cfg.Dir.Agent(), 0o700); err != nil {
 		return nil, fmt.Errorf("create the agent's directory: %w", err)
 	}
+	rec.Hardware = cfg.HardwareID
 	usualPort := cfg.Ports.Control
 	cfg.Ports = rec.Ports(cfg.Ports)
 	n := &Node{
@@ -178,7 +200,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 		}
 	}
 	n.openBulk(usualPort)
-	n.tunnel = tunnel.NewNode(tunnel.NodeConfig{Dial: n.Client.DialTunnel, Handler: n.Bulk.Relayed(cfg.Handler), Logger: n.log})
+	n.tunnel = tunnel.NewNode(tunnel.NodeConfig{Dial: n.Client.DialTunnel, Handler: n.Bulk.Relayed(n.notingClones(cfg.Handler)), Logger: n.log})
 	if cfg.Peers != nil {
 		n.Bulk.Handle("/", cfg.Peers)
 	}
@@ -188,6 +210,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 		Managers: n.preferred(), SaveManagers: n.saveManagers, PolicyError: cfg.PolicyError, ProxyBehind: cfg.ProxyBehind, Floating: n.Floating.Statuses,
 		Client: agent.Remote(n.Client), Runner: cfg.Engine, Engine: cfg.Engine, Dataplane: cfg.Dataplane, Guard: cfg.Guard, Volumes: cfg.Volumes, Views: n.learn,
 		Tunnels: n.tunnel.Accept, Trust: func(t protocol.Trust) { replace(n.trust, t) }, Logger: n.log,
+		Resumed: cfg.Resumed, Moved: cfg.NewAddress,
 	})
 	return n, nil
 }
@@ -235,11 +258,13 @@ func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 		g.Go(func() error { return n.keepLock(ctx) })
 		g.Go(func() error { return n.awaitDemotion(ctx) })
 	} else {
-		g.Go(func() error { return n.awaitRestoredManager(ctx) })
+		g.Go(func() error { return n.awaitManagersCall(ctx) })
 		g.Go(func() error { return n.servePort(ctx) })
 	}
 	g.Go(func() error { return n.Agent.Run(ctx) })
 	g.Go(func() error { return n.renew(ctx) })
+	g.Go(func() error { return n.searchManagers(ctx) })
+	g.Go(func() error { return n.settle(ctx) })
 	g.Go(func() error { return n.awaitRole(ctx) })
 	g.Go(func() error { return n.Liveness.Run(ctx) })
 	g.Go(func() error { return n.tunnel.Run(ctx) })
@@ -297,9 +322,16 @@ func (n *Node) learn(v agent.View) {
 	}
 	n.cfg.Firewall.SetNodes(v.Nodes)
 	n.Bulk.SetNodes(v.Nodes)
+	own := n.Record()
 	for _, p := range v.Nodes {
-		if p.ID == n.record.NodeID && p.Role != "" {
+		if p.ID != own.NodeID {
+			continue
+		}
+		if p.Role != "" {
 			replace(n.role, p.Role)
+		}
+		if here := p.DataAddr == own.DataAddr; n.listed.Swap(here) && !here && p.DataAddr.IsValid() {
+			n.Agent.Announce() // a clone got a session with another manager at the same time, and a new session decides between the two
 		}
 	}
 }
@@ -314,18 +346,37 @@ func replace[T any](c chan T, v T) {
 }
 
 func (n *Node) saveManagers(peers []swarm.Peer) {
-	n.mu.Lock()
-	before := n.record.Managers
-	n.record.Managers = peers
-	rec := n.record
-	n.mu.Unlock()
+	before := n.Record().Managers
 	n.cfg.Firewall.SetManagers(peers)
 	for _, p := range before {
 		if !slices.Contains(peers, p) {
 			n.tunnel.Disconnect(p.Addr)
 		}
 	}
+	n.changeRecord(func(rec *Record) { rec.Managers = peers })
+}
+
+// changeRecord changes the record, and saves it if it differs then.
+func (n *Node) changeRecord(change func(*Record)) {
+	n.mu.Lock()
+	before := n.record
+	change(&n.record)
+	same := reflect.DeepEqual(before, n.record)
+	n.mu.Unlock()
+	if !same {
+		n.saveRecord()
+	}
+}
+
+// saveRecord saves the record, unless the machine may be a clone. Its next start must then notice the new address again.
+func (n *Node) saveRecord() {
+	n.saving.Lock()
+	defer n.saving.Unlock()
+	if n.Unconfirmed() {
+		return
+	}
+	rec := n.Record()
 	if err := rec.Save(n.cfg.Dir); err != nil {
-		n.log.Error("cannot save the list of managers", "error", err)
+		n.log.Error("cannot save membership", "error", err)
 	}
 }

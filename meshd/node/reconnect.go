@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,17 +13,17 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/backup/reconnect"
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/admission"
+	"github.com/meshd/meshd/orchestrator/transport/reconnect"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
-// After a restore, the only manager may have an address that the other nodes do not know, and the former managers are workers.
+// After a move or a restore, the managers may have addresses that workers do not know. After a restore, the former managers are workers.
 
 const (
-	// lostAfter is how long a node is without managers until it waits for a restored one. The restored manager considers it down, and
-	// replaces its tasks, after 13 s.
+	// lostAfter is how long a node is without managers until it accepts other addresses of them. It is far below the time after which
+	// a manager replaces the tasks of a machine that still responds.
 	lostAfter = 4 * time.Second
 	// lostPoll is how often a node without a session with the managers checks whether it has one again.
 	lostPoll = time.Second
@@ -32,17 +33,22 @@ const (
 	confirmedFor = time.Minute
 )
 
-// awaitRestoredManager lets a restored manager find this worker while it has no session with any manager.
-func (n *Node) awaitRestoredManager(ctx context.Context) error {
+// awaitManagersCall lets a manager find this worker while it has no session with any manager.
+func (n *Node) awaitManagersCall(ctx context.Context) error {
 	var lost atomic.Bool
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	calls.Go(func() {
-		reconnect.Serve(n.port.Reconnects(), func(id string, at netip.AddrPort) {
-			if lost.Load() {
-				n.log.Info("called by a restored manager", "node", id, "address", at)
-				n.Agent.AddManager(swarm.Peer{NodeID: id, Addr: at.String()})
+		reconnect.Serve(n.port.Reconnects(), func(id string, at netip.AddrPort) string {
+			session := n.Agent.Session()
+			if slices.Contains(n.Record().Managers, swarm.Peer{NodeID: id, Addr: session}) {
+				return session
 			}
+			if lost.Load() && session == "" {
+				n.log.Info("called by a manager", "node", id, "address", at)
+				n.useManager(swarm.Peer{NodeID: id, Addr: at.String()})
+			}
+			return ""
 		})
 	})
 	for since := time.Now(); ctx.Err() == nil; tick.Sleep(ctx, lostPoll) {

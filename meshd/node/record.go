@@ -47,6 +47,14 @@ type Record struct {
 	// had them. See Moved.
 	AdvertiseDevice string `json:",omitempty"`
 	DataDevice      string `json:",omitempty"`
+	// AdvertiseSubnet and DataSubnet are the subnets that the addresses had there.
+	AdvertiseSubnet, DataSubnet netip.Prefix `json:",omitzero"`
+	// Behind is an address of the machine itself, if the advertised one is translated.
+	Behind netip.Addr `json:",omitzero"`
+	// Hardware is the Config.HardwareID of the machine that has saved the record.
+	Hardware string `json:",omitempty"`
+	// Clone says why this machine counts as a copy of the node. It starts no node while this is set.
+	Clone string `json:",omitempty"`
 	// Managers are the last known managers.
 	Managers []swarm.Peer
 }

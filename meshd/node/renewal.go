@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -16,13 +17,16 @@ import (
 // renewRetry is the pause after a failed renewal.
 const renewRetry = 5 * time.Second
 
+// renewCheck is how often the clock is read. Timers do not count the time for which a machine is suspended.
+const renewCheck = 10 * time.Second
+
 // ErrRefused is why a node ends when its certificate has expired and it gets no new one, because it was removed from the cluster.
 var ErrRefused = fmt.Errorf("certificate expired: %w", agent.ErrRemoved)
 
 // renew renews the certificate at half of its validity, immediately if it has expired, and when the managers want another issuer.
 func (n *Node) renew(ctx context.Context) error {
 	var want *protocol.Trust
-	wait := time.Duration(0)
+	wait, settled := time.Duration(0), false
 	for {
 		select {
 		case <-ctx.Done():
@@ -30,13 +34,14 @@ func (n *Node) renew(ctx context.Context) error {
 		case t := <-n.trust:
 			want = &t
 		case <-time.After(wait):
+			if wait = tick.Next(renewCheck); settled && !n.provisional.Load() && time.Now().Before(n.Keeper.RenewAt()) {
+				continue
+			}
 		}
-		wait = renewRetry
 		err := n.certify(ctx, want)
-		switch {
-		case err == nil:
-			wait = max(time.Until(n.Keeper.RenewAt()), renewRetry)
-		case errors.Is(err, certs.ErrBlocked) && time.Now().After(n.Keeper.NotAfter()):
+		switch wait, settled = renewRetry, err == nil; {
+		case settled:
+		case errors.Is(err, certs.ErrBlocked) && (n.provisional.Load() || time.Now().After(n.Keeper.NotAfter())):
 			return ErrRefused // without a certificate the agent gets no session, in which it would learn this
 		case ctx.Err() == nil:
 			n.log.Warn("cannot renew certificate, trying again",
@@ -49,10 +54,11 @@ func (n *Node) renew(ctx context.Context) error {
 func (n *Node) certify(ctx context.Context, want *protocol.Trust) error {
 	_, issuer := n.Keeper.Issuer()
 	current := want == nil || bytes.Equal(issuer, want.Issuer) && bytes.Equal(n.Keeper.RootPEM(), want.Root)
-	if !current || !time.Now().Before(n.Keeper.RenewAt()) {
+	if !current || n.provisional.Load() || !time.Now().Before(n.Keeper.RenewAt()) {
 		if err := n.renewOnce(ctx); err != nil {
 			return err
 		}
+		n.provisional.Store(false)
 		n.log.Info("certificate renewed", "expires", n.Keeper.NotAfter())
 	}
 	if want == nil {

@@ -14,16 +14,20 @@ import (
 // compose returns the message that is due, and marks its notices. The message has no items if nothing is due.
 func (o *outbox) compose() send.Message {
 	var opening, reminding, ongoing bool
+	pause := o.interval
 	for _, n := range o.ch.Notices {
 		ongoing = ongoing || n.Told != ""
 		if !isDeploy(n) && o.Silence(n.ID) == nil {
+			if n.Owed && !n.Closed && n.Severity == store.SeverityError && n.Told != store.SeverityError {
+				pause = min(o.wait, o.interval)
+			}
 			opening = opening || n.Owed && n.Told == ""
 			reminding = reminding || n.Told != "" && !n.Closed && o.Passed(n.ToldAt.Add(o.repeat))
 		}
 	}
 	m := send.Message{Cluster: o.Cluster().ID, Time: o.Now}
-	// As in Alertmanager, the first problem after a quiet time does not wait for the interval. Neither do deploys.
-	if !o.settled || ongoing && !slices.ContainsFunc(o.ch.Notices, isDeploy) && !o.Passed(o.ch.Sent.Add(o.interval)) {
+	// As in Alertmanager, the first problem after a quiet time does not wait for the interval. Neither do deploys and new errors.
+	if !o.settled || ongoing && !slices.ContainsFunc(o.ch.Notices, isDeploy) && !o.Passed(o.ch.Sent.Add(pause)) {
 		return m
 	}
 	for i := range o.ch.Notices {

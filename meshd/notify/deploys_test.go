@@ -3,45 +3,34 @@ package notify
 import (
 	"fmt"
 	"testing"
+	"time"
 
-	"github.com/moby/moby/api/types/swarm"
-
-	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 func TestResultsOfDeploys(t *testing.T) {
 	simulate(t, func(w *world) {
-		var number uint64
-		deploy := func(u *swarm.UpdateStatus, incomplete bool) {
-			s := &store.Service{}
-			s.ID, s.Spec.Name, s.UpdateStatus = "web", "shop_web", u
-			w.save(s)
-			number++
-			w.save(&store.Deploy{
-				ID: fmt.Sprint(number), Stack: "shop", Number: number, Author: "ann", Incomplete: incomplete,
-				Services: map[string]string{"shop_web": ""}, Changed: []string{"shop_web"},
-			})
+		deploy := func(number uint64, result store.Result, retried time.Time) {
+			w.save(&store.Deploy{ID: fmt.Sprint(number), Stack: "shop", Number: number, Author: "ann", Result: result, Retried: retried})
 		}
-		deploy(nil, true) // before the channel
+		var once time.Time
+		deploy(1, store.Failed, once) // before the channel
 		w.at(minute)
 		all, blog := w.channel(store.Channel{Name: "all", Deploys: true}), w.channel(store.Channel{Name: "blog", Stack: "blog", Deploys: true})
-		deploy(nil, false)
+		deploy(2, store.Pending, once)
 		w.at(2 * minute)
-		task := &store.Task{}
-		task.ID, task.ServiceID, task.DesiredState, task.Status.State = "t1", "web", swarm.TaskStateRunning, swarm.TaskStateRunning
-		w.save(task)
+		deploy(2, store.RolledOut, once)
 		w.at(3 * minute)
 		w.elect()
-		deploy(&swarm.UpdateStatus{Message: services.RolledBack}, false)
+		deploy(3, store.Failed, once)
 		w.at(4 * minute)
-		deploy(&swarm.UpdateStatus{State: swarm.UpdateStateUpdating}, false)
+		deploy(3, store.RolledOut, time.Now())
 		w.at(5 * minute)
-		deploy(nil, true)
+		deploy(4, store.Replaced, once)
 		w.at(6 * minute)
-		deploy(&swarm.UpdateStatus{State: swarm.UpdateStateUpdating}, false)
+		deploy(5, store.Pending, once)
 		w.at(2 * hour)
-		all.want("2m6s deploy rolled_out", "3m0s deploy failed", "5m0s deploy replaced deploy failed", "1h6m0s deploy unfinished")
+		all.want("2m0s deploy rolled_out", "3m0s deploy failed", "4m0s deploy rolled_out", "5m0s deploy replaced", "1h6m0s deploy unfinished")
 		blog.want()
 		w.ops.want()
 	})

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// poll is the interval of looks at what causes no event here: deliveries, rollouts and the leader.
+	// poll is the interval of looks at what causes no event here: deliveries and the leader.
 	poll = 2 * time.Second
 	// The pause after a failed attempt doubles within these limits.
 	minBackoff, maxBackoff = 5 * time.Second, 5 * time.Minute

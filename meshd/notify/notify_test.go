@@ -38,7 +38,7 @@ func TestLifeOfProblems(t *testing.T) {
 		w.at(5*hour + 6*minute)
 		w.open("a", warning)
 		w.at(6 * hour)
-		w.ops.want("30s opened a opened b", "5m30s worse a", "4h0m30s reminder a reminder b", "5h5m0s closed a closed b", "5h6m30s opened a")
+		w.ops.want("30s opened a opened b", "1m0s worse a", "4h0m30s reminder a reminder b", "5h5m0s closed a closed b", "5h6m30s opened a")
 	})
 }
 
@@ -85,8 +85,8 @@ func TestSilence(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.open("told", warning)
 		w.at(minute)
-		w.open("waiting", broken)
-		w.open("brief", broken)
+		w.open("waiting", warning)
+		w.open("brief", warning)
 		w.at(2 * minute)
 		for _, id := range []string{"told", "waiting", "brief"} {
 			w.save(&store.Silence{ProblemID: id})
@@ -311,4 +311,14 @@ func randomFaults(w *world, rng *rand.Rand) {
 	if left := w.stored().Notices; slices.ContainsFunc(left, func(n store.Notice) bool { return !open[n.ID] }) {
 		w.Errorf("notices of closed problems are left: %+v", left)
 	}
+}
+
+func TestNewErrorDoesNotAwaitTheInterval(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.open("a", warning)
+		w.at(35 * second)
+		w.open("b", broken)
+		w.at(hour)
+		w.ops.want("30s opened a", "1m5s opened b")
+	})
 }

@@ -3,6 +3,7 @@ package observe
 import (
 	"cmp"
 	"math"
+	"net/netip"
 	"strconv"
 	"sync"
 	"time"
@@ -223,9 +224,20 @@ func (c *collector) flows(s sink, v View) error {
 	if err != nil {
 		return err
 	}
+	// The kernel keeps a connection until it needs the room, but the metrics of a backend end with it.
+	type backend struct {
+		key  ipvs.Key
+		addr netip.Addr
+	}
+	current := map[backend]bool{}
+	for _, svc := range v.Desired.IPVS.Services {
+		for _, b := range svc.Backends {
+			current[backend{svc.Key, b.Addr}] = true
+		}
+	}
 	counts := map[backendFlows]int{}
 	for _, f := range flows {
-		if f.Service != "" && !v.Desired.IPVS.IsPortForward(f.Key) { // the metrics of a removed service end with it
+		if f.Service != "" && current[backend{f.Key, f.Backend.Addr()}] && !v.Desired.IPVS.IsPortForward(f.Key) {
 			counts[backendFlows{f.Key, f.Service, f.Backend.Addr().String(), flowState(f)}]++
 		}
 	}

@@ -93,12 +93,21 @@ func TestMetrics(t *testing.T) {
 func TestNoMetricsOfForwards(t *testing.T) {
 	f := twoNodes()
 	forward := ipvs.Key{VNI: 4096, VIP: at("10.255.0.1"), Port: 10000, Protocol: ipvs.TCP}
-	f.held.Services = append(f.held.Services, ipvs.Service{Key: forward, Name: "web"})
+	f.held.Services = append(f.held.Services, ipvs.Service{Key: forward, Name: "web", Backends: []ipvs.Backend{{Addr: at("10.0.1.12")}}})
 	f.view.Desired.IPVS.Services, f.view.Desired.IPVS.MeshAddr = f.held.Services, forward.VIP
 	f.flows = []ebpf.Flow{{Key: forward, Service: "web", Protocol: ipvs.TCP, Backend: ap("10.0.1.12:80")}}
 	got := scrape(t, f.observer(t).Metrics())
 	if strings.Contains(got, forward.VIP.String()) || !strings.Contains(got, `vip="10.0.1.2"`) {
 		t.Error(got)
+	}
+}
+
+func TestNoMetricsOfFormerBackends(t *testing.T) {
+	f := twoNodes()
+	f.flows = webFlows(3)
+	f.flows[0].Backend, f.flows[1].Backend = ap("10.0.1.99:80"), ap("10.0.1.99:80")
+	if got := scrape(t, f.observer(t).Metrics()); strings.Count(got, "meshd_backend_flows{") != 1 || strings.Contains(got, "10.0.1.99") {
+		t.Errorf("want only the flows of the current backend, got:\n%s", got)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/dns"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/wellknown"
 )
@@ -102,9 +103,29 @@ func addClient(clients map[netip.Addr]dns.Client, a protocol.Assignment, ingress
 		if name := strings.ToLower(spec.Hostname); name != "" && !strings.Contains(name, "{{") {
 			c.Names[name] = own
 		}
+		addOwnAliases(c.Names, a)
 	}
 	for _, addr := range from {
 		clients[addr] = c
+	}
+}
+
+// addOwnAliases lets the replica of a Compose project find itself under the names of its service. Programs bind to those, which fails
+// with a virtual IP.
+func addOwnAliases(names map[string][]netip.Addr, a protocol.Assignment) {
+	c := a.Task.Spec.ContainerSpec
+	if !label.InProject(c) || c.Labels[label.OneOff]+c.Labels[label.PreStart] != "" || a.Endpoint != nil && a.Endpoint.Mode == swarm.ResolutionModeDNSRR {
+		return
+	}
+	for _, n := range a.Task.Spec.Networks {
+		i := slices.IndexFunc(a.Task.NetworksAttachments, func(at swarm.NetworkAttachment) bool { return at.Network.ID == n.Target })
+		for _, alias := range n.Aliases {
+			if alias = strings.ToLower(alias); i >= 0 && names[alias] == nil {
+				for _, p := range a.Task.NetworksAttachments[i].Addresses {
+					names[alias] = append(names[alias], p.Addr())
+				}
+			}
+		}
 	}
 }
 

@@ -68,6 +68,7 @@ func fieldsOf(v *store.View, s swarm.ServiceSpec) fields {
 	c.Image, c.Env, c.Secrets, c.Configs, c.Labels = "", nil, nil, nil, nil
 	task.ContainerSpec, task.Networks = nil, nil
 	s.TaskTemplate, s.EndpointSpec, s.Labels = swarm.TaskSpec{}, nil, label.WithoutTranslated(s.Labels)
+	delete(s.Labels, label.Restarted)
 	delete(s.Labels, "com.docker.stack.image") // it repeats the image
 	for _, rest := range []any{c, task, s} {
 		f.add("", rest)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -16,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/deploy/rotation"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -70,7 +70,7 @@ func (s states) tasks(p *report.ObjectPlan, id string) {
 		wanted = wanted || tasklife.Wanted(t)
 		switch old := s.before.Task(t.ID); {
 		case !tasklife.Wanted(t) && t.Status.State != swarm.TaskStateComplete:
-		case strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume):
+		case t.Why().Has(reasons.AwaitsVolume):
 			started[slot(t)] = true
 		case !tasklife.Placed(t):
 			p.Unplaced[cmp.Or(t.Status.Err, "it waits for an address or a port")]++

@@ -248,7 +248,7 @@ func TestWaits(t *testing.T) {
 		withRig(t, func(r *rig) {
 			task := change(r, r.task(r.web, 1, c.state, c.err), func(t *store.Task) { t.DesiredState = c.desired })
 			if r.after(c.limit - time.Second); c.limit != never {
-				r.after(2*time.Second, "task_waits|"+tasklife.Problem(task.Status))
+				r.after(2*time.Second, "task_waits|"+tasklife.Problem(task))
 			}
 		})
 	}
@@ -337,10 +337,25 @@ func TestSleepIsNoProblemButALateWakeIs(t *testing.T) {
 		next = change(r, next, func(t *store.Task) { t.Dormant, t.DesiredState = true, "ready" })
 		r.after(time.Hour)
 		change(r, r.web, func(s *store.Service) { s.Sleep = nil })
+		change(r, next, func(t *store.Task) { t.Status.Err = "waiting for task 1 to stop on node n1" })
+		r.after(35*time.Second, "error|wake_failed|has not stopped yet")
+		change(r, next, func(t *store.Task) { t.Status.State = "running" })
+		r.after(time.Hour)
 		change(r, next, func(t *store.Task) { t.DesiredState, t.Status.State = "running", "starting" })
 		r.after(25 * time.Second)
 		r.after(15*time.Second, "error|wake_failed|within 30s")
 		change(r, next, func(t *store.Task) { t.Status.State = "running" })
 		r.after(time.Hour)
+	})
+}
+
+func TestPastCrashesDoNotHideAWait(t *testing.T) {
+	withRig(t, func(r *rig) {
+		task := r.crash(r.first)
+		r.after(time.Minute)
+		r.crash(task)
+		r.after(15*time.Second, "crash_loop")
+		r.task(r.web, 2, "pending", "no suitable node (insufficient resources on 1 node)")
+		r.after(15*time.Second, "unschedulable")
 	})
 }

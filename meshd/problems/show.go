@@ -37,7 +37,7 @@ func Show(v *store.View, hasLeader bool, stack string) report.Problems {
 	case !hasLeader:
 		out = slices.Insert(out, 0, own(store.SeverityError, "quorum", report.ReasonNoLeader,
 			"this manager has no leader, so nothing can be changed, and the rest of the list is out of date",
-			"bring managers back; `meshctl doctor` names those that do not respond"))
+			"`meshctl doctor` says why the other managers do not respond, and what to do"))
 	case !Stored(v):
 		out = append(out, own(store.SeverityNote, "problems", report.ReasonIncomplete,
 			"until the cluster's level rises, the list lacks the problems that only nodes know, such as routes that fail",

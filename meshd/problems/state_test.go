@@ -130,6 +130,8 @@ func troubles() []trouble {
 		{time.Second, "schedule s had an error: full", objects{aSchedule("full")}},
 		{3 * time.Hour, "schedule s is overdue", objects{aSchedule("")}},
 		{time.Hour, "", backedUp("db", "")},
+		{time.Minute, "", objects{aCluster(label.BackupPassword + "=unsaved")}},
+		{time.Minute, "password_unsaved", append(backedUp("db", ""), aCluster(label.BackupPassword+"=unsaved"))},
 		{3 * time.Hour, "volume db of service db is overdue", backedUp("db", "")},
 		{time.Minute, "has failed: full|meshctl volume backup db", backedUp("db", "full")},
 		{time.Minute, "mesh.backup.before did not succeed ->", backedUp("db", "mesh.backup.before: output")},

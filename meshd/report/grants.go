@@ -1,5 +1,7 @@
 package report
 
+import "github.com/moby/moby/api/types/swarm"
+
 // GrantsPath lists Grants, and takes a ChangeGrants.
 const GrantsPath = "/mesh/grants"
 
@@ -12,6 +14,17 @@ type Grants struct {
 	// Warnings is only set in the response to a change.
 	Warnings []string `json:",omitempty"`
 }
+
+// StackCheck asks at StacksPath+"NAME/check" what a deploy lacks. allow.Intent describes the fields.
+type StackCheck struct {
+	Services []swarm.ServiceSpec
+	Builds   []string `json:",omitempty"`
+	Refused  string   `json:",omitempty"`
+	Prune    bool     `json:",omitempty"`
+}
+
+// StackChecked is the response to a StackCheck. Refusal is empty if the deploy may pass.
+type StackChecked struct{ Refusal string }
 
 // ChangeGrants adds grants, or takes them back.
 type ChangeGrants struct {

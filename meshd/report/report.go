@@ -57,6 +57,8 @@ type Volume struct {
 	// BackedUp is the time of the newest backup. BackupProblem is a kind of the metric meshd_volume_problems.
 	BackedUp      time.Time `json:",omitzero"`
 	BackupProblem string    `json:",omitempty"`
+	// Outdated is set with Missing if the node has older data than the cluster knew.
+	Outdated bool `json:",omitempty"`
 }
 
 // Restored describes the restored swarm.

@@ -1,5 +1,7 @@
 package report
 
+import "github.com/moby/moby/api/types/swarm"
+
 // RunRequest asks for a one-off command. Fields that are not set come from the service.
 type RunRequest struct {
 	// An Entrypoint that is empty but not nil turns that of the image off.
@@ -9,6 +11,9 @@ type RunRequest struct {
 	Stdin, TTY              bool
 	// Width and Height are the size of the terminal.
 	Width, Height uint16
+	// Template replaces that of the service, except for its networks. RegistryAuth is the login for its image, as in X-Registry-Auth.
+	Template     *swarm.TaskSpec `json:",omitempty"`
+	RegistryAuth string          `json:",omitempty"`
 }
 
 // RunStatus is the state of a one-off command. The last one has Exited or Error.

@@ -19,14 +19,19 @@ const (
 	TrustGitHub = "github"
 	TrustGitLab = "gitlab"
 	TrustOIDC   = "oidc"
+	// TrustDevice is like TrustOIDC, but has a client of its own, which serves all device flows of its issuer.
+	TrustDevice = "oidc-device"
 )
+
+// ForPeople reports whether a type of trust has a client with which people log in.
+func ForPeople(trustType string) bool { return trustType == TrustOIDC || trustType == TrustDevice }
 
 // AddTrust gives a role to the holders of certain ID tokens.
 type AddTrust struct {
 	Name, Type, Issuer string
 	// CA has the certificates that verify the issuer, in PEM. The default is the managers' own list.
 	CA string `json:",omitempty"`
-	// These are for TrustOIDC. No response has the secret.
+	// These are for people. No response has the secret.
 	ClientID, ClientSecret string   `json:",omitempty"`
 	Scopes                 []string `json:",omitempty"`
 	// Claims must all match one of their values. A "*" in a value matches any text.

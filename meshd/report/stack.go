@@ -44,6 +44,9 @@ type Deploy struct {
 	Incomplete bool
 	Unfinished bool
 	Changed    []string
+	// Result is empty if no leader has judged the deploy.
+	Result, Why string   `json:",omitempty"`
+	Awaits      []string `json:",omitempty"`
 	// Images has the image of each service, by name.
 	Images map[string]string
 	// Diff is what the deploy has changed. It is set for the number in the parameter diff, unless the previous deploy has left the history.

@@ -156,10 +156,19 @@ type comparison struct {
 	settled tally
 	earlier count // requests before those that were added
 	paths   map[string]int
+	// first has the first requests of the new version. The times are those of its failures.
+	first                     versions
+	lastFailure, failingSince time.Duration
 }
 
 func (c *comparison) add(r request, path string) {
 	c.open = append(c.open, r)
+	if r.updated && c.first.updated.total < enough {
+		c.first.add([]request{r})
+	}
+	if r.updated && r.failed {
+		c.lastFailure = max(c.lastFailure, r.at)
+	}
 	if c.paths == nil {
 		c.paths = map[string]int{}
 	}
@@ -197,6 +206,7 @@ func (c *comparison) verdict() (v services.Verdict) {
 	}
 	v.TooFew = min(updated.total, before.total) < enough
 	v.Wait = updated.exceeds(old, suspectShare) && (t.evidence > 0 || updated.total < enough && updated.exceeds(before, 0))
+	c.judgeBroken(&v, before)
 	return v
 }
 

@@ -25,9 +25,9 @@ func (s scenario) play(rng *rand.Rand, perStep int) (v services.Verdict, served 
 	if rng.IntN(2) == 0 {
 		from -= from % perStep // just when the share changes
 	}
-	for i := 0; i < length && !v.Failed; i++ {
+	for i := 0; i < length && !v.Failed && !v.Broken; i++ {
 		step := i / perStep
-		r := request{at: time.Duration(i), client: uint16(rng.IntN(s.clients)), updated: rng.IntN(s.replicas) < step}
+		r := request{at: time.Duration(i) * time.Second, client: uint16(rng.IntN(s.clients)), updated: rng.IntN(s.replicas) < step}
 		switch {
 		case s.trouble == "outage":
 			r.failed = (i >= from) != (i >= to) != (from > to) && rng.Float64() < depth
@@ -85,7 +85,7 @@ func TestGoodVersionsPass(t *testing.T) {
 		for _, base := range []float64{0, 0.01, 0.05, 0.2} {
 			eachShape(scenario{base: base, trouble: trouble}, func(s scenario) {
 				v, _ := s.play(rng, 10+rng.IntN(900/s.replicas))
-				if runs++; v.Failed {
+				if runs++; v.Failed || v.Broken {
 					stopped++
 				} else if v.Worse != "" {
 					warned++
@@ -105,9 +105,21 @@ func TestBusyServicePasses(t *testing.T) {
 	}
 }
 
-func TestSingleReplicaOnlyWarns(t *testing.T) {
-	v, _ := scenario{replicas: 1, clients: 3, added: 1}.play(rand.New(rand.NewPCG(4, 4)), 100)
-	if want := "new tasks failed 100 of 100 requests, old tasks 0 of 100 in their last minutes (failing paths: /cart)"; v.Failed || v.Worse != want {
-		t.Errorf("got %+v, want the warning %q", v, want)
+func TestSingleReplica(t *testing.T) {
+	for added, broken := range map[float64]bool{1: true, 0.8: true, 0.2: false} {
+		v, _ := scenario{replicas: 1, clients: 3, added: added}.play(rand.New(rand.NewPCG(4, 4)), 100)
+		if v.Failed || v.Broken != broken || !strings.HasSuffix(v.Worse, "old tasks 0 of 100 in their last minutes (failing paths: /cart)") {
+			t.Errorf("with a share of %v: got %+v", added, v)
+		}
+	}
+}
+
+func TestSlowStartIsNotBroken(t *testing.T) {
+	var c comparison
+	for at := -time.Minute; at < time.Minute; at += 100 * time.Millisecond {
+		c.add(request{at: at, updated: at > 0, failed: at > 0 && at < 25*time.Second}, "/")
+		if v := c.verdict(); v.Broken || at == 10*time.Second && !v.Failing || at > 30*time.Second && v.Failing {
+			t.Fatalf("after %v: %+v", at, v)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package verdict
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web/recent"
@@ -31,6 +34,8 @@ const (
 	maxAsked = 16
 	// maxSuspicion is how long a suspicion may delay an update.
 	maxSuspicion = 30 * time.Second
+	// A service has traffic if it has had a request in this time, or in its monitor time.
+	minQuiet = 10 * time.Second
 )
 
 // RunServices runs the service orchestrator with verdicts on its updates, until ctx is done.
@@ -73,6 +78,7 @@ type update struct {
 	// blindUntil gives nodes the time to respond to a leader that has taken the update over.
 	blindUntil time.Time
 	suspected  time.Time // since when result.Wait is set
+	failing    time.Time // the same for result.Failing
 }
 
 // concerns reports whether u is the service's update in progress. Both may be nil.
@@ -103,11 +109,17 @@ func (w *watcher) verdict(ctx context.Context, s *store.Service) services.Verdic
 	if !u.result.Wait {
 		u.suspected = now
 	}
+	if !u.result.Failing {
+		u.failing = now
+	}
 	if u.changed {
 		u.result, u.changed = u.verdict(), false
 	}
 	v := u.result
 	v.Wait, v.Blind = v.Wait && now.Sub(u.suspected) < maxSuspicion, now.Before(u.blindUntil)
+	v.Failing = v.Failing && now.Sub(u.failing) < likelyAfter+maxSuspicion && now.Sub(u.started)-u.lastFailure < minQuiet
+	quiet := max(minQuiet, cmp.Or(s.Spec.UpdateConfig, &swarm.UpdateConfig{}).Monitor)
+	v.Untested = u.first.updated.total < enough && len(u.open) > 0 && now.Sub(u.started)-u.open[len(u.open)-1].at < quiet
 	return v
 }
 
@@ -195,6 +207,9 @@ func (u *update) addReport(node string, report recent.Report, now time.Time, upd
 	u.next[node], u.changed = report.Next, true
 	for _, r := range report.Requests {
 		at := now.Sub(u.started) - min(max(r.Age, 0), recent.Span)
+		if at <= 0 && r.Failed && updated(r.Task) {
+			continue // from an earlier attempt of this update
+		}
 		u.add(request{at, r.Client, at > 0 && updated(r.Task), r.Failed}, recent.CleanPath(r.Path))
 	}
 }

@@ -92,7 +92,10 @@ func TestLargeCluster(t *testing.T) {
 		c.after(0, services.Verdict{TooFew: true})
 		c.after(4*time.Second, services.Verdict{})
 		c.serve(32, true)
-		c.after(interval, services.Verdict{Failed: true, Wait: true, Worse: "new tasks failed 32 of 64 requests, old tasks 0 of 64 at the same time (failing paths: /a_b)"})
+		c.after(interval, services.Verdict{
+			Failed: true, Wait: true, Failing: true,
+			Worse: "new tasks failed 32 of 64 requests, old tasks 0 of 64 at the same time (failing paths: /a_b)",
+		})
 		if n := c.asked.Load(); n > 1400 {
 			c.Errorf("%d calls in four seconds, want at most 1400", n)
 		}

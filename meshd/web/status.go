@@ -3,6 +3,8 @@ package web
 import (
 	"net/netip"
 	"time"
+
+	"github.com/meshd/meshd/meshd/web/attempts"
 )
 
 // Status is the status that a node's proxy reports.
@@ -77,18 +79,23 @@ type Vitals struct {
 	Traffic []Traffic
 	Overdue []Overdue
 	Faults  []CallFault `json:",omitempty"`
+	// Taken has the ports that routes need but do not get, with the name of the service that publishes each, or "" for another program.
+	Taken map[uint16]string `json:",omitempty"`
 }
 
-// Traffic has the counters of a route.
+// Traffic has the counters of a way into a service.
 type Traffic struct {
-	// Service is an ID. Route describes the route to users, and is unique in its service.
+	// Service is an ID. Route describes the way to users, and is unique in its service.
 	Service, Route string
-	// Unserved counts the requests that found no task or no certificate, and Total all others. Of those, Failed got a status of 500 or
-	// more, and Succeeded one below 300.
-	Unserved, Total, Failed, Succeeded int64
-	Tasks                              []string // identifies the first few
-	Problem                            string
+	// Unserved counts the attempts that found no task or no certificate, and Counts has all others.
+	Unserved int64
+	attempts.Counts
+	Tasks   []string // identifies the first NamedTasks
+	Problem string
 }
+
+// NamedTasks is enough to notice that the tasks of a service were replaced.
+const NamedTasks = 8
 
 // Overdue is a certificate that is about to expire, has expired, or cannot be obtained.
 type Overdue struct {

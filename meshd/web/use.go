@@ -13,6 +13,8 @@ type Use struct {
 	Requests float64 `json:",omitempty"`
 	// Awake says that tasks may get new requests.
 	Awake bool `json:",omitempty"`
+	// Busy has the IDs of the tasks that have some in progress.
+	Busy []string `json:",omitempty"`
 }
 
 // Sleep is the state of a service that may sleep.
@@ -32,6 +34,27 @@ func (s State) Sleep() map[string]bool {
 	for _, of := range s.Callees {
 		others, seen := out[of.ID]
 		out[of.ID] = of.Sleeping && (others || !seen)
+	}
+	return out
+}
+
+// TasksAmong returns the IDs of the tasks for which chosen is true, by the ID of their service. A task may be listed several times.
+func (s State) TasksAmong(chosen map[string]bool) map[string][]string {
+	out := map[string][]string{}
+	add := func(service string, t Task) {
+		if chosen[t.ID] {
+			out[service] = append(out[service], t.ID)
+		}
+	}
+	for _, of := range s.Services {
+		for _, t := range of.Tasks {
+			add(of.ID, t)
+		}
+	}
+	for _, of := range s.Callees {
+		for _, t := range of.Tasks {
+			add(of.ID, t.Task)
+		}
 	}
 	return out
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"maps"
 	"net"
 	"net/netip"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/admission/identity"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/leader/allocator/ipam"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -197,9 +199,9 @@ func tlsInfo(ca *certs.CA) swarm.TLSInfo {
 
 func withDefaults(s swarm.Spec) swarm.Spec {
 	s.Name = clusterName
-	if s.Labels == nil {
-		s.Labels = map[string]string{}
-	}
+	labels := map[string]string{label.LogLimit: label.DefaultLogLimit}
+	maps.Copy(labels, s.Labels)
+	s.Labels = labels
 	if s.Orchestration.TaskHistoryRetentionLimit == nil {
 		s.Orchestration.TaskHistoryRetentionLimit = new(int64(defaultHistory))
 	}

@@ -2,12 +2,14 @@ package admission
 
 import (
 	"context"
+	"net/netip"
+	"slices"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -15,6 +17,9 @@ import (
 // manager may itself leave raft and would then see no more commits.
 func (s *Server) leave(ctx context.Context, in leaveRequest) (any, error) {
 	id := rpc.Peer(ctx).NodeID
+	if s.isClone(id, rpc.RemoteAddr(ctx)) {
+		return nil, nil // the original stays
+	}
 	member := s.isMember(id)
 	if member && !in.Force {
 		rest, err := s.cfg.Raft.Without(ctx, id)
@@ -35,7 +40,8 @@ func (s *Server) leave(ctx context.Context, in leaveRequest) (any, error) {
 		default:
 			next := *n
 			next.Spec.Role, next.ManagerStatus = swarm.NodeRoleWorker, nil
-			next.Status.State, next.Status.Message = swarm.NodeStateDown, protocol.LeftMessage
+			next.Status.State = swarm.NodeStateDown
+			next.Explain(reasons.Left, "the node left the swarm")
 			tx.Update(&next)
 		}
 		return nil
@@ -48,4 +54,14 @@ func (s *Server) leave(ctx context.Context, in leaveRequest) (any, error) {
 	}
 	s.cfg.Logger.Info("manager is leaving", "node", id)
 	return nil, s.cfg.Raft.Remove(ctx, id)
+}
+
+// isClone reports whether a caller is known as the clone of a node. One with an earlier version of meshd does not know that itself.
+func (s *Server) isClone(id string, from netip.Addr) (is bool) {
+	s.cfg.Store.View(func(v *store.View) {
+		n, c := v.Node(id), v.Conditions(id)
+		is = n != nil && c != nil && from != n.DataAddr && from != n.Source &&
+			slices.Contains(c.List, store.Condition{Type: store.NodeCloned, Name: from.String()})
+	})
+	return is
 }

@@ -59,3 +59,25 @@ func (s *Server) Renew(ctx context.Context, k *certs.Keeper) error {
 	}
 	return k.Replace(key, r.CertPEM, r.RootPEM)
 }
+
+// RenewAlone gives a manager a short-lived certificate without a quorum, so that managers whose certificates have all expired can form
+// one. state is what the manager has on disk. Only a user may ask for this: a machine that was lost must not return by itself.
+func (s *Server) RenewAlone(ctx context.Context, state *store.Store, k *certs.Keeper) error {
+	alone, id := Server{cfg: s.cfg}, k.Identity()
+	alone.cfg.Store = state
+	if alone.node(id.NodeID) == nil || !s.isMember(id.NodeID) {
+		return rpc.Errorf(errdefs.ErrFailedPrecondition, "this node is not a manager according to its own raft log")
+	}
+	var c store.Cluster
+	state.View(func(v *store.View) { c = *v.Cluster() })
+	c.Spec.CAConfig.NodeCertExpiry = minCertLife
+	key, csr, err := k.Request()
+	if err != nil {
+		return err
+	}
+	cert, err := alone.signCert(ctx, &c, csr, id)
+	if err != nil {
+		return err
+	}
+	return k.Replace(key, cert, c.RootCert)
+}

@@ -34,6 +34,8 @@ type Agent struct {
 	described atomic.Pointer[swarm.NodeDescription]
 	// fresh is set if the session restarts because described has just changed.
 	fresh atomic.Bool
+	// accepted is set once there has been a session.
+	accepted atomic.Bool
 	// stopping is set once the machine is about to shut down.
 	stopping atomic.Bool
 	restart  chan struct{}
@@ -132,6 +134,9 @@ func (a *Agent) adopt(ctx context.Context) ([]Container, error) {
 // apply applies a message from a manager. Only the session calls it. After an error, the
 // session has to restart.
 func (a *Agent) apply(ctx context.Context, m protocol.Message) error {
+	if m.Stamp != 0 && a.inventory.announced.Swap(m.Stamp) != m.Stamp && !a.inventory.decision.Load().Excused {
+		tick.Wake(a.inventory.due)
+	}
 	d, err := a.cluster.apply(m)
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
@@ -415,5 +416,16 @@ func TestTasksStartConcurrently(t *testing.T) {
 	}
 	for _, a := range all {
 		r.waitForState(a.Task.ID, swarm.TaskStateRunning)
+	}
+}
+
+func TestTimeLimit(t *testing.T) {
+	r, job := newRig(t), task("t1", "assigned", "complete")
+	job.Task.JobIteration, job.Service.Labels = &swarm.Version{}, map[string]string{label.Timeout: "50ms"}
+	r.start()
+	r.send(full(job))
+	got := r.waitForState("t1", swarm.TaskStateFailed)
+	if !strings.Contains(got.Err, "time limit") || r.engine.State("t1") == agent.ContainerRunning {
+		t.Errorf("got %+v, want a container that was stopped for its time limit", got)
 	}
 }

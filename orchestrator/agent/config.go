@@ -18,6 +18,9 @@ type Config struct {
 	NodeID string
 	// DataAddr is the address that peers send overlay traffic to.
 	DataAddr netip.Addr
+	// Resumed and Moved are those of protocol.SessionRequest, until the first session. With Moved, no task starts before that session,
+	// since the machine may be a clone.
+	Resumed, Moved bool
 	// Direct reports whether this node accepts overlay packets without encapsulation.
 	Direct bool
 	// Keys, if set, returns the node's keys for encrypted packets, newest first. After a change

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // leasePoll is the longest time until a task that waits for its lease checks whether it has arrived.
@@ -41,7 +42,7 @@ func (w *worker) awaitLease(ctx context.Context) error {
 		case held, !fenced, w.container.State == ContainerRunning:
 			return nil
 		case reason != "" && w.status.Err != text:
-			w.publish(func(s *swarm.TaskStatus) { s.Message, s.Err = waiting, text })
+			w.publish(reasons.AwaitsLease, func(s *swarm.TaskStatus) { s.Message, s.Err = waiting, text })
 		}
 		if !tick.Sleep(ctx, min(leasePoll, time.Millisecond+time.Since(began)/4)) {
 			return ctx.Err()
@@ -76,15 +77,16 @@ func (w *worker) fenceRunning() {
 
 // releaseLease gives up the lease if the task has ended. If the lease had lapsed, the end is a shutdown whatever the exit code, so that it
 // counts neither as a failure nor as a completion.
-func (w *worker) releaseLease(s *swarm.TaskStatus) {
+func (w *worker) releaseLease(s *swarm.TaskStatus) (lapsed bool) {
 	if tasklife.Before(s.State, swarm.TaskStateComplete) {
-		return
+		return false
 	}
 	w.mu.Lock()
 	w.launched = ""
 	w.mu.Unlock()
-	if w.agent.leases.release(w.id) {
+	if lapsed = w.agent.leases.release(w.id); lapsed {
 		w.agent.log.Warn("fenced task stopped, its lease was not renewed", "task", w.id)
 		s.State, s.Message, s.Err = swarm.TaskStateShutdown, "lease lapsed", fence.Stopped
 	}
+	return lapsed
 }

@@ -3,16 +3,20 @@ package agent
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
@@ -35,14 +39,25 @@ type inventory struct {
 	due chan struct{}
 	// turn has a value while a report is under way, so that an older one cannot overtake a newer one.
 	turn chan struct{}
+	// began is when the agent was created, and stamped when all volumes in use last got a stamp. turn protects it.
+	began, stamped time.Time
+	// announced is the last protocol.Message.Stamp.
+	announced atomic.Int64
+	// decision is the last reply that was not undecided, once there is one.
+	decision atomic.Pointer[protocol.VolumeReply]
 
 	mu sync.Mutex
+	// written has the volumes whose tasks have started or ended since their last stamp.
+	written map[string]bool
 	// removed has the volumes that users have asked to remove, until a manager knows. The value says whether the engine has done so.
 	removed map[string]bool
 }
 
 func newInventory() *inventory {
-	return &inventory{due: make(chan struct{}, 1), turn: make(chan struct{}, 1), removed: map[string]bool{}}
+	i := &inventory{due: make(chan struct{}, 1), turn: make(chan struct{}, 1), removed: map[string]bool{}, written: map[string]bool{}}
+	i.began = time.Now()
+	i.decision.Store(&protocol.VolumeReply{Undecided: true})
+	return i
 }
 
 // withRemoved calls fn with the lock held.
@@ -62,9 +77,14 @@ func (a *Agent) runVolumeReporter(ctx context.Context, addr string) error {
 			a.log.Debug("cannot report volumes, retrying", "error", err)
 		}
 		var retry <-chan time.Time
-		if err != nil || reply.Again {
+		switch {
+		case reply.Undecided && a.inventory.decision.Load().Undecided && len(reply.Protected) > 0: // tasks may wait
+			attempts, retry = 0, time.After(volumesRetry.Min)
+		case err != nil || reply.Again || reply.Undecided:
 			retry = time.After(volumesRetry.Delay(attempts))
-		} else {
+		case len(reply.Protected) > 0:
+			attempts, retry = 0, time.After(stampInterval)
+		default:
 			attempts = 0
 		}
 		for _, name := range reply.Unmarked {
@@ -106,7 +126,9 @@ func (a *Agent) reportVolumes(ctx context.Context, addr string) (reply protocol.
 			return !removed[name] && slices.ContainsFunc(list, func(v protocol.Volume) bool { return v.Name == name })
 		})
 	})
+	a.addHistory(&report)
 	if err = a.cfg.Client.Call(ctx, addr, protocol.PathVolumes, report, &reply); err == nil || recordsNoVolumes(err) {
+		a.applyStamps(ctx, report, reply)
 		a.inventory.withRemoved(func(removed map[string]bool) {
 			maps.DeleteFunc(removed, func(name string, gone bool) bool { return gone && done[name] })
 		})
@@ -182,4 +204,104 @@ func (a *Agent) patienceFor(name string) (patience time.Duration) {
 		patience = newsDelay
 	}
 	return patience
+}
+
+// The rest is the node's side of noticing that a disk has returned to a snapshot; see history.go in package volumes.
+
+const (
+	// A volume gets a stamp when a task starts or ends, and after each stampInterval in between.
+	stampInterval = time.Minute
+	// witnessFile has the stamps of the only manager's volumes.
+	witnessFile = "witnessed.json"
+)
+
+// noteWrites asks for new stamps on the volumes of a task.
+func (w *worker) noteWrites() {
+	i := w.agent.inventory
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	for _, name := range w.writes {
+		i.written[name] = true
+		tick.Wake(i.due)
+	}
+}
+
+func writtenBy(t protocol.Assignment) (names []string) {
+	for _, v := range t.Volumes {
+		if v.Writes {
+			names = append(names, v.Name)
+		}
+	}
+	return names
+}
+
+// addHistory adds what earlier replies have said to a report.
+func (a *Agent) addHistory(report *protocol.VolumeReport) {
+	report.Seen = a.inventory.decision.Load().Stamp
+	if a.cfg.StateDir == "" {
+		return
+	}
+	if err := durable.ReadJSON(filepath.Join(a.cfg.StateDir, witnessFile), &report.Witnessed); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		a.log.Warn("cannot read the stamps of the manager's volumes", "error", err)
+	}
+}
+
+// applyStamps does what a reply allows. It asks for another report if a volume has a new stamp.
+func (a *Agent) applyStamps(ctx context.Context, report protocol.VolumeReport, reply protocol.VolumeReply) {
+	if reply.Undecided {
+		return
+	}
+	if a.inventory.decision.Store(&reply); reply.Stamp.IsZero() || a.cfg.Volumes == nil {
+		return
+	}
+	if a.cfg.StateDir != "" && !maps.EqualFunc(report.Witnessed, reply.Stamps, time.Time.Equal) {
+		if err := durable.WriteJSON(filepath.Join(a.cfg.StateDir, witnessFile), reply.Stamps); err != nil {
+			a.log.Warn("cannot save the stamps of the manager's volumes", "error", err)
+		}
+	}
+	due := a.dueForStamp(reply)
+	for _, v := range report.Volumes {
+		if !due[v.Name] || v.Mark == "" || slices.Contains(reply.Invalid, v.Name) {
+			continue
+		}
+		if err := a.cfg.Volumes.Stamp(ctx, v.Name, reply.Stamp); err != nil {
+			a.log.Warn("cannot stamp volume", "volume", v.Name, "error", err)
+		}
+		tick.Wake(a.inventory.due)
+	}
+}
+
+// dueForStamp returns the names of the volumes that need a stamp, once.
+func (a *Agent) dueForStamp(reply protocol.VolumeReply) map[string]bool {
+	i, workers := a.inventory, a.unfinished()
+	i.mu.Lock()
+	due := i.written
+	i.written = map[string]bool{}
+	i.mu.Unlock()
+	if time.Since(i.stamped) < stampInterval {
+		return due
+	}
+	i.stamped = time.Now()
+	for _, w := range workers {
+		state := w.current().State
+		for _, name := range w.writes {
+			due[name] = due[name] || (state == swarm.TaskStateStarting || state == swarm.TaskStateRunning) && slices.Contains(reply.Protected, name)
+		}
+	}
+	return due
+}
+
+// checkAge returns an error until a manager has confirmed that the volumes of a task have the newest data.
+func (i *inventory) checkAge(volumes []protocol.TaskVolume) error {
+	decision := i.decision.Load()
+	for _, v := range volumes {
+		switch {
+		case v.Mark == "":
+		case decision.Undecided && time.Since(i.began) < protocol.DecideTimeout:
+			return errdefs.ErrUnavailable.WithMessage("waiting for the nodes to confirm that volume " + v.Name + " has the newest data")
+		case slices.Contains(decision.Outdated, v.Name):
+			return errdefs.ErrUnavailable.WithMessage("volume " + v.Name + " has older data than the cluster knew")
+		}
+	}
+	return nil
 }

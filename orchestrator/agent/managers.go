@@ -110,6 +110,12 @@ func (p *managerPool) pickLocked(self, failed string) string {
 // Connected reports whether there is a session with a manager.
 func (a *Agent) Connected() bool { return a.managers.current() != "" }
 
+// MayBeClone reports whether the machine has a new address, at which no manager has accepted it yet.
+func (a *Agent) MayBeClone() bool { return a.cfg.Moved && !a.accepted.Load() }
+
+// Session returns the address of the manager with which there is a session, or "" if there is none.
+func (a *Agent) Session() string { return a.managers.current() }
+
 // Manager returns the address of the manager with which there is a session. It waits until there is one, and returns "" if ctx ends
 // before.
 func (a *Agent) Manager(ctx context.Context) string { return a.managers.awaitSession(ctx, true) }

@@ -3,12 +3,11 @@ package agent
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // maxPullRetries limits the attempts to pull an image again. After that the task is rejected,
@@ -19,18 +18,19 @@ const maxPullRetries = 5
 const maxStalls = 3
 
 // noteImage shows the progress of a pull at once, and keeps a warning for the task's following states.
-func (w *worker) noteImage(text string) {
-	if w.imageWarning = imageWarning(text); w.imageWarning == "" {
-		w.explain(text)
+func (w *worker) noteImage(why reasons.Task, text string) {
+	if w.imageWarning = text; why != reasons.LocalImage {
+		w.imageWarning = ""
+		w.explain(why, text)
 	}
 }
 
-// imageWarning returns text if it is the warning about a local image, and otherwise "".
-func imageWarning(text string) string {
-	if strings.HasPrefix(text, tasklife.LocalImage) {
-		return text
+// imageReason returns the reason for imageWarning.
+func (w *worker) imageReason() reasons.Task {
+	if w.imageWarning == "" {
+		return 0
 	}
-	return ""
+	return reasons.LocalImage
 }
 
 // retryPull waits for the next attempt to pull the image. It returns false if there were enough
@@ -50,7 +50,7 @@ func (w *worker) retryPull(ctx context.Context, err error) bool {
 	if w.pulls > maxPullRetries || w.stalls == maxStalls || delay <= 0 {
 		return false
 	}
-	w.publish(func(s *swarm.TaskStatus) { s.Err = err.Error() }) // shows users why the task is waiting
+	w.publish(reasons.PullRetried, func(s *swarm.TaskStatus) { s.Err = err.Error() }) // shows users why the task is waiting
 	w.waitForRetry(ctx, delay, err)
 	return true
 }

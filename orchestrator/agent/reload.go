@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // awaitExit is Runner.Wait. Meanwhile it reloads the task when its assignment asks for that.
@@ -21,7 +22,7 @@ func (w *worker) awaitExit(ctx context.Context) (exit Exit, err error) {
 	}()
 	for attempt := 1; ; {
 		var retry <-chan time.Time
-		if judged := w.vetoSleep(ctx); !w.reload(ctx) || !judged {
+		if judged := w.reviewSleep(ctx); !w.reload(ctx) || !judged {
 			retry = time.After(w.agent.cfg.Backoff.Delay(attempt))
 			attempt++
 		}
@@ -55,7 +56,7 @@ func (w *worker) reload(ctx context.Context) bool {
 		w.agent.log.Warn("cannot reload task", "task", w.id, "error", protocol.Truncate(err.Error(), protocol.MaxStatusText))
 	}
 	if r.Number > 0 {
-		w.publish(func(s *swarm.TaskStatus) { s.Message = result })
+		w.publish(w.why&^reasons.InMessage, func(s *swarm.TaskStatus) { s.Message = result })
 	}
 	return true
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Runner runs each task as one container. An error of the class errdefs.ErrUnavailable means
@@ -19,6 +20,7 @@ import (
 // not for the same container.
 type Runner interface {
 	Sleepers
+	Writers
 	// Prepare creates the container with everything it needs and returns its ID. It continues
 	// with a container from an earlier call. The ID is valid even if there is an error. If a task is Early,
 	// Prepare also checks that it can start, and may leave the container to a second call.
@@ -28,12 +30,14 @@ type Runner interface {
 	// listens on an exposed port. Start returns ErrUnhealthy if the process runs but is not
 	// healthy. If the container runs already, Start only waits.
 	Start(ctx context.Context, id string) (Process, error)
+	// AwaitHealthy continues a Start that has returned ErrUnhealthy, until the container is healthy or has ended.
+	AwaitHealthy(ctx context.Context, id string) (Process, error)
 	// Wait returns when the container has ended. If the container becomes unhealthy, Wait
 	// returns ErrUnhealthy once. Both errors may have more text.
 	Wait(ctx context.Context, id string) (Exit, error)
 	// Stop asks the process to end, and kills it after the grace period in the container's
-	// spec. If the container does not run, Stop only releases what was created for its process.
-	Stop(ctx context.Context, id string) error
+	// spec, or after seconds unless that is nil. If the container does not run, Stop only releases what was created for its process.
+	Stop(ctx context.Context, id string, seconds *int) error
 	// Reload rewrites the secrets and configs of a running container, and sends its process a signal. It is called during Wait.
 	Reload(ctx context.Context, id string, t Task, signal string) error
 	// StopSignal returns the signal with which Stop asks the process to end.
@@ -86,13 +90,13 @@ type Task struct {
 	// bridge) or those in Local.
 	Attachments []Attachment
 	// OnNote, if set, receives the texts of Notify.
-	OnNote func(text string)
+	OnNote func(why reasons.Task, text string)
 }
 
-// Notify shows a text that begins with tasklife.Pulling or tasklife.LocalImage in the task's status. Only the goroutine of Prepare may call it.
-func (t Task) Notify(text string) {
+// Notify shows a text about the image in the task's status. Only the goroutine of Prepare may call it.
+func (t Task) Notify(why reasons.Task, text string) {
 	if t.OnNote != nil {
-		t.OnNote(text)
+		t.OnNote(why, text)
 	}
 }
 
@@ -134,6 +138,7 @@ type Exit struct {
 	Code int
 	// Cause is the engine's explanation, if there is one.
 	Cause string
+	Why   reasons.Task
 }
 
 // Err returns nil for exit code 0. The text is the same as in Swarm.
@@ -141,7 +146,7 @@ func (e Exit) Err() error {
 	if e.Code == 0 {
 		return nil
 	}
-	return &ExitError{Exit: e}
+	return reasons.With(e.Why, &ExitError{Exit: e})
 }
 
 // ErrImage is returned if an image cannot be pulled at the moment, because its registry does
@@ -156,9 +161,12 @@ var ErrStalled = fmt.Errorf("the pull makes no progress: %w", ErrImage)
 
 // ErrUnhealthy is returned if the container's health check fails. The text is the same as in
 // Swarm. Runners add the output of the check.
-var ErrUnhealthy = errors.New("dockerexec: unhealthy container")
+var ErrUnhealthy = reasons.With(reasons.Unhealthy, errors.New("dockerexec: unhealthy container"))
 
-// Parts of the errors of tasks, which also tell the dashboard what to advise.
+// ErrStartFailed begins the error if the engine cannot start the process.
+var ErrStartFailed = reasons.With(reasons.StartFailed, errors.New(StartFailed))
+
+// Parts of the errors of tasks.
 const (
 	// OutOfMemory is the cause of an Exit if the kernel killed the process for lack of memory.
 	OutOfMemory = "out of memory"

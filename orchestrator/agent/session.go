@@ -59,6 +59,9 @@ func (a *Agent) runSessions(ctx context.Context) error {
 		if errors.Is(err, certs.ErrBlocked) {
 			return a.stopRemoved(ctx, addr)
 		}
+		if refusal, ok := errors.AsType[*rpc.Error](err); ok && errors.Is(refusal, rpc.ErrClone) {
+			return refusal // its text is for users
+		}
 		if errors.Is(err, errRestart) {
 			failed, attempts = "", 0
 			continue
@@ -155,6 +158,7 @@ func (a *Agent) session(ctx context.Context, addr string, factor time.Duration) 
 				heartbeats <- m.Heartbeat
 			}
 			if !received.Swap(true) {
+				a.accepted.Store(true)
 				a.managers.setConnected(addr)
 				tick.Wake(a.attaching.due)
 				a.log.Info("session established", "manager", addr)
@@ -183,6 +187,7 @@ func (a *Agent) sessionRequest(ctx context.Context) protocol.SessionRequest {
 	r := protocol.SessionRequest{
 		Description: a.describe(ctx), DataAddr: a.cfg.DataAddr, Direct: a.cfg.Direct, Stopping: a.stopping.Load(),
 		MaxMessage: rpc.MaxMessage, Parts: true, Files: true, NodesDigest: a.cluster.knownNodes(),
+		Resumed: a.cfg.Resumed && !a.accepted.Load(), Moved: a.MayBeClone(),
 	}
 	if a.cfg.Keys != nil {
 		r.Keys = a.cfg.Keys()

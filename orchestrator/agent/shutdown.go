@@ -65,7 +65,7 @@ func (a *Agent) stopOrphans(ctx context.Context) error {
 	var g errgroup.Group
 	for _, c := range orphans {
 		if c.State == ContainerRunning {
-			g.Go(func() error { return a.cfg.Runner.Stop(ctx, c.ID) })
+			g.Go(func() error { return a.cfg.Runner.Stop(ctx, c.ID, nil) })
 		}
 	}
 	return g.Wait()

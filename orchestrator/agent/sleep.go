@@ -3,14 +3,13 @@ package agent
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
-
-	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
@@ -23,8 +22,18 @@ type Sleepers interface {
 	NoteSleeper(task string, s *Sleeper)
 	// Rest protects the volumes and the image of a prepared container from prunes. It returns nil when the container has to be created again.
 	Rest(ctx context.Context, id string) error
-	// AnonymousVolumes returns the paths at which a container has volumes that the next task will not get.
-	AnonymousVolumes(ctx context.Context, id string) ([]string, error)
+	// Review examines the running container of such a task.
+	Review(ctx context.Context, id string) (Review, error)
+	// HasClients reports whether others have connections to the ports of a container. It is false if it cannot tell.
+	HasClients(ctx context.Context, id string) bool
+}
+
+// Review is what a user must know about a task that may sleep.
+type Review struct {
+	// Anonymous has the paths of volumes whose data the next task would not get.
+	Anonymous []string
+	// Early names a program that listens before it is ready, if the container has no health check.
+	Early string
 }
 
 // Sleeper is a task of a service that sleeps.
@@ -47,7 +56,7 @@ func (w *worker) sleeperStep(s step) step {
 		w.agent.cfg.Runner.NoteSleeper(w.id, nil)
 		return s
 	}
-	w.agent.cfg.Runner.NoteSleeper(w.id, &Sleeper{w.assignment, w.explain})
+	w.agent.cfg.Runner.NoteSleeper(w.id, &Sleeper{w.assignment, func(text string) { w.explain(0, text) }})
 	switch {
 	case w.stale && (s == stepIdle || s == stepStart):
 		return stepPrepare
@@ -78,17 +87,35 @@ func (w *worker) startAgain() bool {
 	return true
 }
 
-// vetoSleep says in the status of a running task if sleep would lose its data. It returns false if it has to be repeated.
-func (w *worker) vetoSleep(ctx context.Context) bool {
-	switch may, vetoed := MaySleep(w.assignment()), strings.HasPrefix(w.status.Err, unmounted.StaysAwake); {
-	case vetoed && !may:
-		w.publish(func(s *swarm.TaskStatus) { s.Err = w.imageWarning })
-	case may && !vetoed:
-		paths, err := w.agent.cfg.Runner.AnonymousVolumes(ctx, w.container.ID)
-		if len(paths) > 0 {
-			w.publish(func(s *swarm.TaskStatus) { s.Err = unmounted.Veto(paths) })
-		}
-		return err == nil
+// reviewSleep says in the status of a running task if sleep would lose its data, or a wake its first clients. It returns false if it has
+// to be repeated.
+func (w *worker) reviewSleep(ctx context.Context) bool {
+	var r Review
+	var err error
+	t := w.assignment()
+	if MaySleep(t) {
+		r, err = w.agent.cfg.Runner.Review(ctx, w.container.ID)
 	}
-	return true
+	switch {
+	case err != nil:
+	case len(r.Anonymous) > 0:
+		w.explain(reasons.StaysAwake, unmounted.Veto(r.Anonymous))
+	case r.Early != "" && t.Service.Labels[label.HTTPHealth] == "" && w.rested.IsZero(): // a deploy says it, and not each wake
+		w.explain(reasons.Unchecked, reasons.UncheckedText+r.Early+" listens before it can serve, so clients that wake it may get errors")
+	case w.why.Has(reasons.StaysAwake | reasons.Unchecked):
+		w.explain(w.imageReason(), w.imageWarning)
+	}
+	return err == nil
+}
+
+// awaitClients lets a task that the load no longer needs finish its requests. Proxies close their idle connections to a drained task.
+// The wait ends early with the service or the machine.
+func (w *worker) awaitClients(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, elastic.ShrinkWait)
+	defer cancel()
+	for w.assignment().Task.Labels[label.Scale] != "" && !w.target().Gone && !w.agent.stopping.Load() {
+		if !w.agent.cfg.Runner.HasClients(ctx, w.container.ID) || !tick.Sleep(ctx, time.Second) {
+			return
+		}
+	}
 }

@@ -5,12 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
@@ -82,7 +86,7 @@ func (w *worker) prepare(ctx context.Context) error {
 	}
 	if w.stale {
 		w.stale = false
-		w.publish(func(s *swarm.TaskStatus) { s.Err = w.imageWarning })
+		w.publish(w.imageReason(), func(s *swarm.TaskStatus) { s.Err = w.imageWarning })
 	}
 	w.report(swarm.TaskStateReady, "prepared")
 	return nil
@@ -106,12 +110,16 @@ func (w *worker) checkExclusive() error {
 		return nil
 	}
 	if old := w.agent.unassignedRunning(); old != "" {
-		return fmt.Errorf("the container of removed task %s %s: %w", old, tasklife.NotStopped, errdefs.ErrUnavailable)
+		return reasons.With(reasons.AwaitsStop,
+			fmt.Errorf("the container of removed task %s %s: %w", old, tasklife.NotStopped, errdefs.ErrUnavailable))
 	}
 	return nil
 }
 
 func (w *worker) start(ctx context.Context) error {
+	if w.agent.MayBeClone() && w.agent.Manager(ctx) == "" {
+		return ctx.Err()
+	}
 	if w.portsTaken {
 		if err := w.agent.cfg.Dataplane.Free(HostPorts(w.assignment().Endpoint)); err != nil {
 			return err
@@ -139,23 +147,40 @@ func (w *worker) start(ctx context.Context) error {
 	}
 	w.container.State = ContainerRunning // even if Start fails, the container has to be stopped
 	process, err := w.agent.cfg.Runner.Start(ctx, w.container.ID)
+	if errors.Is(err, ErrUnhealthy) && label.InProject(w.assignment().Task.Spec.ContainerSpec) { // it may be in the middle of an import
+		w.noteProcess(process)
+		w.explain(reasons.NeverHealthy, tasklife.NeverHealthy+strings.TrimPrefix(err.Error(), ErrUnhealthy.Error()))
+		limited, cancel := w.withTimeLimit(ctx)
+		defer cancel()
+		if process, err = w.agent.cfg.Runner.AwaitHealthy(limited, w.container.ID); err != nil && limited.Err() != nil && ctx.Err() == nil {
+			return w.stopFailed(ctx, context.Cause(limited))
+		}
+	}
 	var exit *ExitError
 	switch {
 	case errors.Is(err, ErrUnhealthy):
-		return w.stopUnhealthy(ctx, err)
+		return w.stopFailed(ctx, err)
 	case errors.As(err, &exit):
 		w.container.State = ContainerExited
 		w.setExit(exit.Exit.Code)
-		return err
+		return reasons.With(exit.Exit.Why, err)
 	case err != nil && !errdefs.IsUnavailable(err) && ctx.Err() == nil:
 		if w.startAgain() {
 			return nil
 		}
 		w.container.State = ContainerExited
-		return fmt.Errorf("%s: %w", StartFailed, err)
+		return fmt.Errorf("%w: %w", ErrStartFailed, err)
 	case err != nil:
 		return err
 	}
+	w.noteProcess(process)
+	why, message := startedMessage(process, w.assignment().Task.Spec.ContainerSpec)
+	w.reportWith(why, swarm.TaskStateRunning, message)
+	return nil
+}
+
+// noteProcess adds the process and its ports to the next status.
+func (w *worker) noteProcess(process Process) {
 	exposed := process.Exposed[:min(len(process.Exposed), protocol.MaxExposed)]
 	w.agent.expose(w.assignment(), exposed)
 	w.setStatus(func(s *swarm.TaskStatus) {
@@ -163,27 +188,45 @@ func (w *worker) start(ctx context.Context) error {
 		s.ContainerStatus = &swarm.ContainerStatus{ContainerID: w.container.ID, PID: process.PID}
 		s.PortStatus.Ports = HostPorts(w.task.Endpoint)
 	})
-	w.report(swarm.TaskStateRunning, startedMessage(process, w.assignment().Task.Spec.ContainerSpec))
-	return nil
 }
 
 // startedMessage returns the status message of a running task. It warns of mistyped mounts, because managers may not have the image.
-func startedMessage(p Process, spec *swarm.ContainerSpec) string {
+func startedMessage(p Process, spec *swarm.ContainerSpec) (reasons.Task, string) {
 	if spec != nil {
 		if warning := unmounted.Warning(p.Volumes, spec.Mounts); warning != "" {
-			return unmounted.Started + warning
+			return reasons.Unmounted, unmounted.Started + warning
 		}
 	}
-	return "started"
+	return 0, "started"
 }
 
-func (w *worker) wait(ctx context.Context) error {
-	exit, err := w.awaitExit(ctx)
-	if errors.Is(err, ErrUnhealthy) {
-		return w.stopUnhealthy(ctx, err)
+// withTimeLimit returns a context that ends when a task with label.Timeout has had its present status for that long.
+func (w *worker) withTimeLimit(ctx context.Context) (context.Context, context.CancelFunc) {
+	t := w.assignment()
+	limit := label.TimeLimit(t.Service.Labels)
+	if limit == 0 || t.Task.JobIteration == nil || w.container.State != ContainerRunning {
+		return ctx, func() {}
 	}
-	if err != nil {
+	cause := reasons.With(reasons.TimedOut, fmt.Errorf("it has reached its time limit of %v", limit))
+	return context.WithDeadlineCause(ctx, w.status.Timestamp.Add(limit), cause)
+}
+
+// lostExit is the exit code that the engine gives a container whose process is gone when the engine starts.
+const lostExit = 255
+
+func (w *worker) wait(ctx context.Context) error {
+	limited, cancel := w.withTimeLimit(ctx)
+	defer cancel()
+	exit, err := w.awaitExit(limited)
+	switch {
+	case errors.Is(err, ErrUnhealthy):
+		return w.stopFailed(ctx, err)
+	case err != nil && limited.Err() != nil && ctx.Err() == nil:
+		return w.stopFailed(ctx, context.Cause(limited))
+	case err != nil:
 		return err
+	case exit.Code == lostExit && w.container.State == ContainerExited:
+		exit.Why |= reasons.Interrupted
 	}
 	w.container.State = ContainerExited
 	w.setExit(exit.Code)
@@ -194,10 +237,9 @@ func (w *worker) wait(ctx context.Context) error {
 	return nil
 }
 
-// stopUnhealthy stops a container whose health check failed with cause, and returns the error for
-// the task.
-func (w *worker) stopUnhealthy(ctx context.Context, cause error) error {
-	if err := w.agent.cfg.Runner.Stop(ctx, w.container.ID); err != nil {
+// stopFailed stops a container that has failed although it runs, and returns the error for the task.
+func (w *worker) stopFailed(ctx context.Context, cause error) error {
+	if err := w.agent.cfg.Runner.Stop(ctx, w.container.ID, nil); err != nil {
 		return err
 	}
 	exit, err := w.agent.cfg.Runner.Wait(ctx, w.container.ID)
@@ -209,7 +251,7 @@ func (w *worker) stopUnhealthy(ctx context.Context, cause error) error {
 	if exit.Code == 0 || tasklife.Rank(w.status.State) < tasklife.Rank(swarm.TaskStateRunning) {
 		return cause
 	}
-	exit.Cause = cause.Error()
+	exit.Cause, exit.Why = cause.Error(), reasons.Of(cause)
 	return exit.Err()
 }
 
@@ -217,7 +259,7 @@ func (w *worker) stopUnhealthy(ctx context.Context, cause error) error {
 func (w *worker) stop(ctx context.Context) error {
 	if w.container.State == ContainerCreated {
 		// No process runs, but Stop releases what was created for it.
-		if err := w.agent.cfg.Runner.Stop(ctx, w.container.ID); err != nil {
+		if err := w.agent.cfg.Runner.Stop(ctx, w.container.ID, nil); err != nil {
 			return err
 		}
 	}
@@ -225,8 +267,9 @@ func (w *worker) stop(ctx context.Context) error {
 		task := w.assignment()
 		if w.status.State == swarm.TaskStateRunning && len(task.Task.NetworksAttachments) > 0 && !w.target().Gone {
 			w.agent.drain(ctx, w.id)
+			w.awaitClients(ctx)
 		}
-		if err := w.agent.cfg.Runner.Stop(ctx, w.container.ID); err != nil {
+		if err := w.agent.cfg.Runner.Stop(ctx, w.container.ID, stopped.Grace(task.Task.Labels)); err != nil {
 			return err
 		}
 		exit, err := w.agent.cfg.Runner.Wait(ctx, w.container.ID)

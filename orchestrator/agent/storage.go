@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
@@ -25,48 +25,68 @@ import (
 // storagePoll is how often a waiting task checks whether its predecessor has stopped.
 const storagePoll = 200 * time.Millisecond
 
+// stopping is the message of a task that waits for one that was told to stop.
+const stopping = "waiting for the previous task to stop"
+
 // Sharer is the container of another task that can write to the same data as a given one.
 type Sharer struct {
+	// TaskID is empty for a container in which Docker Compose runs the same project or service.
 	ID, TaskID string
 	// Name is the name of the task.
 	Name string
 	// Data describes what both can write to, such as "volume pgdata".
 	Data string
+	// Runs is set if the kernel has shown its process. It need not be in a container then.
+	Runs bool
 }
 
 // awaitStorage moves the task to the state starting as soon as no container that it replaces can write to its volumes and directories.
 func (w *worker) awaitStorage(ctx context.Context) error {
 	for {
-		if free, err := w.claimStorage(ctx); free || err != nil {
+		o, err := w.claimStorage(ctx)
+		if o.reason == "" || err != nil {
 			return err
 		}
-		if !tick.Sleep(ctx, storagePoll) {
+		if w.status.Message != o.message || w.status.Err != statusText(o.reason) {
+			w.publish(o.why, func(s *swarm.TaskStatus) { s.Message, s.Err = o.message, o.reason })
+		}
+		if !tick.Sleep(ctx, o.poll) {
 			return ctx.Err()
 		}
 	}
 }
 
-// claimStorage moves the task to the state starting and returns true, or reports what the task waits for.
-func (w *worker) claimStorage(ctx context.Context) (bool, error) {
-	if t := w.assignment(); w.container.State != ContainerRunning && len(volumes.Writable(&t.Task.Spec)) > 0 {
-		w.agent.claiming.Lock()
-		defer w.agent.claiming.Unlock()
-		sharers, err := w.agent.cfg.Runner.Sharers(ctx, w.container.ID)
-		if err != nil {
-			return false, err
+// claimStorage moves the task to the state starting, or returns what the task waits for.
+func (w *worker) claimStorage(ctx context.Context) (o obstacle, err error) {
+	t := w.assignment()
+	if w.container.State == ContainerRunning || len(volumes.Writable(&t.Task.Spec)) == 0 {
+		w.report(swarm.TaskStateStarting, "starting")
+		return o, nil
+	}
+	var d Database
+	if guardsServer(t) {
+		if d, err = w.agent.cfg.Runner.Database(ctx, w.container.ID); err != nil {
+			return o, err
 		}
-		for _, s := range sharers {
-			if message := w.waitsFor(s); message != "" && w.agent.mayWrite(ctx, s) {
-				reason := fmt.Sprintf("%s%s to stop: it still has %s", tasklife.WaitingFor, s.Name, s.Data)
-				if w.status.Message != message || w.status.Err != reason {
-					w.publish(func(s *swarm.TaskStatus) { s.Message, s.Err = message, reason })
-				}
-				return false, nil
-			}
+		if reply, err := w.claimServer(ctx, d, false); err != nil || reply.Holder != "" {
+			return otherServer(reply), err
 		}
 	}
-	w.report(swarm.TaskStateStarting, "starting")
-	return true, nil
+	w.agent.claiming.Lock()
+	defer w.agent.claiming.Unlock()
+	sharers, err := w.agent.cfg.Runner.Sharers(ctx, w.container.ID)
+	if err != nil {
+		return o, err
+	}
+	for _, s := range sharers {
+		if message := w.waitsFor(s); message != "" && w.agent.mayWrite(ctx, s) {
+			return untilStopped(message, s.Name, "has "+s.Data), nil
+		}
+	}
+	if o, err = w.localServer(ctx, d, sharers); o.reason == "" && err == nil {
+		w.report(swarm.TaskStateStarting, "starting")
+	}
+	return o, err
 }
 
 func isReplica(t swarm.Task) bool {
@@ -86,9 +106,11 @@ func (a *Agent) mayWrite(ctx context.Context, s Sharer) bool {
 //	is of the same replica              if the data is exclusive; the leader then stops the other task
 //	was removed                         if the data is exclusive: the service may have a new name, or another slot
 //	is of a removed service             also if it has the data of a single replica, which was renamed and scaled up
-//	all others                          never, they share the data on purpose
+//	all others                          only as a second database server (servers.go); they share the data on purpose
 func (w *worker) waitsFor(s Sharer) string {
-	const stopping = "waiting for the previous task to stop"
+	if s.TaskID == "" {
+		return "waiting for a container of Docker Compose to stop"
+	}
 	goal := target{Gone: true}
 	if other := w.agent.worker(s.TaskID); other != nil {
 		if !isReplica(other.assignment().Task) {
@@ -119,6 +141,8 @@ type Volumes interface {
 	Admit(ctx context.Context, volumes []protocol.TaskVolume, starting bool) error
 	// Mark returns the mark of a volume, and gives it one if it has none. It returns "" if that is not possible.
 	Mark(ctx context.Context, name string) mark.Mark
+	// Stamp stores a time with a volume, which Report returns from then on.
+	Stamp(ctx context.Context, name string, at time.Time) error
 	// Report returns what the managers should know of the engine's volumes.
 	Report(ctx context.Context, all []protocol.Volume) (protocol.VolumeReport, error)
 }
@@ -129,8 +153,11 @@ func (w *worker) admit(ctx context.Context, starting bool) error {
 		return nil
 	}
 	err := w.agent.cfg.Volumes.Admit(ctx, w.assignment().Volumes, starting)
+	if err == nil && starting {
+		err = w.agent.inventory.checkAge(w.assignment().Volumes)
+	}
 	if errdefs.IsUnavailable(err) && w.status.Err != err.Error() {
-		w.publish(func(s *swarm.TaskStatus) { s.Err = err.Error() })
+		w.explain(reasons.Of(err), err.Error())
 		tick.Wake(w.agent.inventory.due) // the engine has no event for a disk that is gone
 	}
 	if err == nil && starting {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/mount"
@@ -103,6 +104,8 @@ func (g *gate) Admit(_ context.Context, volumes []protocol.TaskVolume, starting 
 }
 
 func (*gate) Mark(context.Context, string) mark.Mark { return "" }
+
+func (*gate) Stamp(context.Context, string, time.Time) error { return nil }
 
 func (*gate) Report(context.Context, []protocol.Volume) (protocol.VolumeReport, error) {
 	return protocol.VolumeReport{}, nil

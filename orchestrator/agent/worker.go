@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/redact"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
@@ -24,6 +25,9 @@ type worker struct {
 	wake  chan struct{}
 	// assigned gets a value after each new assignment.
 	assigned chan struct{}
+	// writes names the volumes that the task writes to. Its assignment lacks them once it has to stop.
+	writes []string
+	queued queue
 
 	mu   sync.Mutex
 	task protocol.Assignment
@@ -32,6 +36,7 @@ type worker struct {
 	launched string
 	// Only the worker's goroutine writes these.
 	status  swarm.TaskStatus
+	why     reasons.Task
 	exposed []uint16 // ports of the container's image, once it runs
 	marks   mark.Set // of the volumes that the managers knew no mark of, once it starts
 
@@ -63,7 +68,10 @@ func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 	a.cfg.Runner.NoteService(task.Task.ServiceID, task.Service)
 	w := &worker{
 		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1), assigned: make(chan struct{}, 1), loaded: fileVersionsOf(task),
-		task: task, status: task.Task.Status, container: c, imageWarning: imageWarning(task.Task.Status.Err),
+		task: task, status: task.Task.Status, container: c, why: reasons.TaskFromText(task.Task.Status), writes: writtenBy(task),
+	}
+	if w.why.Has(reasons.LocalImage) {
+		w.imageWarning = w.status.Err
 	}
 	w.stale = c.State == ContainerNone && w.status.State == swarm.TaskStateReady
 	if c.State == ContainerRunning && w.mayRun() {
@@ -134,7 +142,11 @@ func (w *worker) mayRun() bool {
 func (w *worker) update() protocol.StatusUpdate {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return protocol.StatusUpdate{TaskID: w.id, Status: w.status, Exposed: w.exposed, Marks: w.marks}
+	u := protocol.StatusUpdate{TaskID: w.id, Status: w.status, Exposed: w.exposed, Marks: w.marks}
+	if w.why != 0 || w.status.Err != "" {
+		u.Reason = new(w.why)
+	}
+	return u
 }
 
 // run executes steps until there is nothing left to do, or ctx ends.
@@ -205,7 +217,7 @@ func (w *worker) handleResult(ctx context.Context, s step, err error) {
 			w.retryBegan = time.Now()
 		}
 		if (s == stepPrepare || s == stepStart) && time.Since(w.retryBegan) > explainAfter {
-			w.explain(err.Error())
+			w.explain(reasons.Of(err), err.Error())
 		}
 		w.waitForRetry(ctx, w.agent.cfg.Backoff.Delay(w.retries), err)
 	case errors.Is(err, ErrImage) && w.retryPull(ctx, err):
@@ -228,36 +240,46 @@ func (w *worker) fail(cause error) {
 	if tasklife.Rank(w.status.State) < tasklife.Rank(swarm.TaskStateStarting) {
 		state = swarm.TaskStateRejected
 	}
-	w.publish(func(s *swarm.TaskStatus) { s.State, s.Err = state, cause.Error() })
+	w.publish(reasons.Of(cause), func(s *swarm.TaskStatus) { s.State, s.Err = state, cause.Error() })
 }
 
 // report advances the state of the task. It does nothing if the task is already in this state
 // or a later one.
-func (w *worker) report(state swarm.TaskState, message string) {
+func (w *worker) report(state swarm.TaskState, message string) { w.reportWith(0, state, message) }
+
+func (w *worker) reportWith(why reasons.Task, state swarm.TaskState, message string) {
 	if tasklife.Rank(state) <= tasklife.Rank(w.status.State) {
 		return
 	}
 	if state == swarm.TaskStateShutdown {
 		w.imageWarning = ""
 	}
-	w.publish(func(s *swarm.TaskStatus) { s.State, s.Message, s.Err = state, message, w.imageWarning })
+	w.publish(why|w.imageReason(), func(s *swarm.TaskStatus) { s.State, s.Message, s.Err = state, message, w.imageWarning })
 }
 
 // explain says in the status why the task waits, unless it says so already.
-func (w *worker) explain(text string) {
+func (w *worker) explain(why reasons.Task, text string) {
 	if w.status.Err != statusText(text) {
-		w.publish(func(s *swarm.TaskStatus) { s.Err = text })
+		w.publish(why, func(s *swarm.TaskStatus) { s.Err = text })
 	}
 }
 
-func (w *worker) publish(change func(*swarm.TaskStatus)) {
+// publish changes the status. why has its reasons, except for those of a message that stays.
+func (w *worker) publish(why reasons.Task, change func(*swarm.TaskStatus)) {
 	next := w.status
 	change(&next)
-	w.releaseLease(&next)
+	if w.releaseLease(&next) {
+		why = 0
+	} else if next.Message == w.status.Message {
+		why |= w.why & reasons.InMessage
+	}
+	if next.State != w.status.State && !tasklife.Before(w.status.State, swarm.TaskStateStarting) {
+		w.noteWrites()
+	}
 	w.agent.reports.coming.Add(1)
 	defer w.agent.reports.coming.Add(-1)
 	w.setStatus(func(s *swarm.TaskStatus) {
-		*s = next
+		*s, w.why = next, why
 		s.Err = statusText(s.Err)
 		s.Timestamp = w.agent.cfg.Now().UTC()
 	})

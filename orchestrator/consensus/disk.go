@@ -50,6 +50,9 @@ type disk struct {
 	// unchanged is an index below all entries that were stored or deleted since the last
 	// resetUnchanged.
 	unchanged uint64
+	// reserve is Config.Reserve, and short is set while it cannot be allocated.
+	reserve int64
+	short   bool
 	// unsynced is set after the log file was replaced, until the directory is synced.
 	unsynced bool
 	onStep   func(step string) // Config.onStep, or a function that does nothing
@@ -73,7 +76,7 @@ func openDisk(cfg Config, logger hclog.Logger, stop <-chan struct{}) (*disk, err
 	if err := os.Remove(d.path + newLogSuffix); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("consensus: remove incomplete copy of the log: %w", err)
 	}
-	d.status.path, d.status.log = d.path, cfg.Logger
+	d.status.path, d.status.log, d.reserve = d.path, cfg.Logger, cfg.Reserve
 	if err := d.openLog(cfg, stop); err != nil {
 		return nil, err
 	}
@@ -143,6 +146,7 @@ func (d *disk) write(fn func() error) error {
 	if err := d.syncReplaced(); err != nil {
 		return err
 	}
+	defer d.keepReserve()
 	return fn()
 }
 

@@ -66,8 +66,12 @@ func (n *Node) AddVoter(ctx context.Context, id, addr string) error {
 }
 
 func (n *Node) addVoter(ctx context.Context, id, addr string) error {
-	if m, ok := n.member(id); ok && m.Addr == addr && m.Voter {
+	before, moves := n.member(id)
+	if before.Addr == addr && before.Voter {
 		return nil
+	}
+	if moves && n.respondsElsewhere(ctx, before, addr) {
+		return permanentError("manager %s still responds at %s", id, before.Addr)
 	}
 	if id != n.cfg.NodeID {
 		if err := n.probe(ctx, id, addr); err != nil {
@@ -79,7 +83,13 @@ func (n *Node) addVoter(ctx context.Context, id, addr string) error {
 			continue
 		}
 		// The probe has shown that the address now belongs to the new manager.
-		if err := n.removeServer(m.ID); err != nil {
+		var err error
+		if moves { // DHCP has swapped addresses, so the other one will report its own; AddNonvoter takes no vote away
+			err = n.addServer(n.raft.AddNonvoter, m.ID, vacated(addr))
+		} else {
+			err = n.removeServer(m.ID)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -87,6 +97,17 @@ func (n *Node) addVoter(ctx context.Context, id, addr string) error {
 		return n.addLearner(ctx, id, addr)
 	}
 	return n.addServer(n.raft.AddVoter, id, addr)
+}
+
+// respondsElsewhere reports whether a member responds at another address than addr, where its clone is then.
+func (n *Node) respondsElsewhere(ctx context.Context, m Member, addr string) bool {
+	if m.ID == n.cfg.NodeID {
+		return addr != n.cfg.Addr
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	used := n.stream.resolve(m.ID, m.Addr)
+	return used != addr && n.peers.reachable(m.ID) && n.staysAt(ctx, m.ID, used, addr)
 }
 
 // addServer changes the configuration with raft's AddVoter or AddNonvoter.
@@ -204,7 +225,7 @@ func (n *Node) without(ctx context.Context, id string) Rest {
 
 // voters returns all voters except one.
 func (n *Node) voters(except string) []Member {
-	return slices.DeleteFunc(n.Members(), func(m Member) bool { return m.ID == except || !m.Voter })
+	return slices.DeleteFunc(n.Located(), func(m Member) bool { return m.ID == except || !m.Voter })
 }
 
 // Reachable reports for each member whether it answers the leader's heartbeats.

@@ -25,6 +25,8 @@ import (
 type Config struct {
 	// Dir contains the log and the snapshots.
 	Dir string
+	// Reserve is the number of bytes by which the log can still grow when its disk is full.
+	Reserve int64
 	// Vault holds the key that encrypts them. If it is nil, an unlocked vault in Dir is used.
 	Vault  *certs.Vault
 	NodeID string
@@ -125,6 +127,7 @@ func Open(cfg Config) (*Node, error) {
 	n.conf = raftConfig(cfg)
 	n.conf.NotifyCh = n.notify
 	n.stream = &streamLayer{Listener: cfg.Server.Raft(), addr: cfg.Addr, client: cfg.Client, conns: map[*peerConn]bool{}, opened: make(chan struct{})}
+	n.stream.byID = map[string]redirect{}
 	n.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  n.stream,
 		MaxPool: pooledConns,
@@ -135,7 +138,7 @@ func Open(cfg Config) (*Node, error) {
 		Timeout:         transportTimeout,
 		Logger:          n.conf.Logger,
 	})
-	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, voteRetrier{n.transport})
+	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, redirector{voteRetrier{n.transport}, &n.stream.redirects})
 	if err == nil {
 		n.stream.open(n.raft)
 	}

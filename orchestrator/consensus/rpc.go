@@ -33,6 +33,7 @@ type reachableReply struct{ Members map[string]bool }
 
 func (n *Node) register() {
 	n.registerProgress()
+	n.cfg.Server.Handle(pathAddr, func(w http.ResponseWriter, _ *http.Request) { rpc.Reply(w, n.cfg.Addr) }, certs.RoleManager)
 	n.handle(pathPropose, rpc.Handler(func(ctx context.Context, in proposeRequest) (any, error) {
 		return n.apply(ctx, in.Entry)
 	}))

@@ -141,6 +141,22 @@ func testSingleManagerReportsFullDisk(t *testing.T) {
 	p.down()
 }
 
+func TestReserveOutlastsAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 0)
+		p := c.add(smallDisk(t))
+		p.down()
+		p.reserve = 3 << 20
+		c.start(p)
+		eventually.True(t, "it has restarted", func() bool { return p.Barrier(ctx(t)) == nil })
+		fillDisk(t, filepath.Dir(p.dir))
+		for range 3 {
+			_, err := p.Propose(ctx(t), largeConfig(store.NewID()))
+			noError(t, err)
+		}
+	})
+}
+
 // failingLogs fails every third write, before or after the data is stored.
 type failingLogs struct {
 	raft.LogStore

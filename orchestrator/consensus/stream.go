@@ -19,6 +19,7 @@ import (
 // streamLayer connects raft to its peers. It implements raft.StreamLayer.
 type streamLayer struct {
 	net.Listener
+	redirects
 	addr   string
 	client *rpc.Client
 	// opened is closed when raft is set. Connections to peers wait for it.
@@ -145,7 +146,7 @@ func (s *streamLayer) checkPeer(addr raft.ServerAddress, id string) error {
 		return err
 	}
 	for _, m := range f.Configuration().Servers {
-		if m.Address == addr && m.ID != raft.ServerID(id) {
+		if s.resolve(string(m.ID), string(m.Address)) == string(addr) && m.ID != raft.ServerID(id) {
 			return fmt.Errorf("%s is the address of node %s, not of %s", addr, id, m.ID)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
@@ -66,6 +67,7 @@ func askNode(ctx context.Context, via http.RoundTripper, node string, q Query) (
 		if u, ok := r[id]; u.Idle < 0 || min(u.Requests, u.Connections, u.CPU) < 0 || max(u.Requests, u.Connections, u.CPU) > maxFigure {
 			return nil, errors.New("the node reports an impossible figure")
 		} else if ok {
+			u.Anonymous = protocol.Printable(protocol.Truncate(u.Anonymous, protocol.MaxStatusText))
 			asked[id] = u
 		}
 	}
@@ -77,12 +79,14 @@ func Total(byNode map[string]Report, service string) (total Use, known bool) {
 	for _, r := range byNode {
 		u, ok := r[service]
 		if ok && (!known || u.Idle < total.Idle) {
-			total.Idle, known = u.Idle, true
+			total.Idle, total.Client, total.Proxied, known = u.Idle, u.Client, u.Proxied, true
 		}
 		total.Requests += u.Requests
 		total.Connections += u.Connections
 		total.CPU += u.CPU
 		total.Partial = total.Partial || u.Partial
+		total.Busy = append(total.Busy, u.Busy...)
+		total.Deaf, total.Anonymous = total.Deaf || u.Deaf, max(total.Anonymous, u.Anonymous)
 	}
 	return total, known
 }

@@ -29,7 +29,7 @@ func TestAsk(t *testing.T) {
 	reports, missing := Ask(t.Context(), via, nodes, Query{Services: []string{"db"}})
 	use, known := Total(reports, "db")
 	_, other := Total(reports, "other")
-	if got, want := fmt.Sprint(use, known, other, missing), "{3ns 0 0 3 false} true false [cut huge negative]"; got != want {
+	if got, want := fmt.Sprint(use.Idle, use.CPU, use.Partial, known, other, missing), "3ns 3 false true false [cut huge negative]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -8,7 +8,10 @@
 // The leader asks, and nodes answer. So it can tell a silent node from one without load, and a sleeping cluster exchanges nothing.
 package demand
 
-import "time"
+import (
+	"net/netip"
+	"time"
+)
 
 const (
 	// WakePath is where any manager takes a Wake from a node.
@@ -31,6 +34,8 @@ type Query struct {
 	Sleeping bool `json:",omitempty"`
 	// Revision is the commit that began this sleep. A node that lags may still hold connections for an earlier one, and then let them pass.
 	Revision uint64 `json:",omitempty"`
+	// Review asks whether the node's tasks of unused services are fit to sleep. Sleeping implies it, since earlier leaders do not set it.
+	Review bool `json:",omitempty"`
 }
 
 // Report has the use of services on one node, by ID. It leaves out those that the node does not know.
@@ -45,4 +50,13 @@ type Use struct {
 	Requests, Connections, CPU float64
 	// Partial says that a source has failed, so that there may be more use.
 	Partial bool `json:",omitempty"`
+	// Client has made the last use, if that was a connection. Proxied says that it was a request.
+	Client  netip.Addr `json:",omitzero"`
+	Proxied bool       `json:",omitempty"`
+	// Busy has the IDs of the tasks with requests or connections, if the service scales.
+	Busy []string `json:",omitempty"`
+	// Deaf says that a task listens on no TCP port. Anonymous has the paths at which one has begun to fill anonymous volumes. Idle is zero
+	// then, which also stops leaders that do not know this field.
+	Deaf      bool   `json:",omitempty"`
+	Anonymous string `json:",omitempty"`
 }

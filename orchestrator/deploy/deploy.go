@@ -5,6 +5,7 @@
 package deploy
 
 import (
+	"maps"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes/renames"
@@ -79,7 +81,10 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 			return errdefs.ErrInvalidArgument.WithMessage("service " + old.ID + " does not have a previous spec: " + old.Spec.Name +
 				" was never updated, or was rolled back automatically; deploy the version that you want")
 		}
-		want = *old.PreviousSpec
+		if want = *old.PreviousSpec; stopped.Is(&want) {
+			want.Labels = maps.Clone(want.Labels)
+			stopped.Clear(&want)
+		}
 		if !tasklife.IsJob(want.Mode) { // a job starts a new run instead of a rolling update
 			next.UpdateStatus = &swarm.UpdateStatus{
 				State: swarm.UpdateStateRollbackStarted, StartedAt: &now, Message: "manually requested rollback",
@@ -107,6 +112,9 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 	next.Spec, next.PreviousSpec = want, &previous
 	if u := old.UpdateStatus; u != nil && u.CompletedAt == nil && equalJSON(want, old.Spec) {
 		next.PreviousSpec = old.PreviousSpec // a repeated deploy must not make the unfinished version the one to roll back to
+		if u.State == swarm.UpdateStatePaused && old.Why().FailedRequests && !ch.Rollback && !ch.Restore {
+			next.UpdateStatus = u // its tasks run, so it would pass now
+		}
 	}
 	if err := updateJob(&next, old, now); err != nil {
 		return err

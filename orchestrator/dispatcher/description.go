@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // describeRetry is the time before a node's description is stored again after an error, such as a
@@ -64,6 +65,8 @@ func applyDescription(nodes []*store.Node, n *store.Node, r report) (next *store
 	if d.DataAddr == req.DataAddr && req.DataAddr.IsValid() {
 		out.DataAddr = req.DataAddr
 		out.Status.Addr = req.DataAddr.String()
+	} else if req.DataAddr.IsValid() {
+		out.DataAddr = netip.Addr{} // or two nodes that have swapped addresses would wait for each other
 	}
 	if !r.own {
 		out.SetSource(r.from)
@@ -73,8 +76,10 @@ func applyDescription(nodes []*store.Node, n *store.Node, r report) (next *store
 	switch {
 	case req.Stopping:
 		out.Status.State, out.Status.Message = swarm.NodeStateDisconnected, liveness.StoppingMessage
-	case d.Conflict != "" || identity.IsConflict(n.Status.Message):
-		out.Status.Message = d.Conflict
+	case d.Conflict != "":
+		out.Explain(reasons.Conflict, d.Conflict)
+	case n.Why() == reasons.Conflict:
+		out.Explain("", "")
 	}
 	return &out, d.Displaced
 }
@@ -90,6 +95,9 @@ func (d *Dispatcher) conflict(r report) (message string) {
 	d.cfg.Store.View(func(v *store.View) {
 		if n := v.Node(r.node); n != nil {
 			message = identity.Decide(v.Nodes(), n, claimOf(r)).Conflict
+			if message == "" && r.description.DataAddr.IsValid() && !n.DataAddr.IsValid() {
+				message = "the data address has only just become free"
+			}
 		}
 	})
 	return message

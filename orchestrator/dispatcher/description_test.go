@@ -7,13 +7,13 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/admission/identity"
 	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Services with a constraint on a hostname, and overlay traffic to an address, must not move to a
@@ -39,7 +39,7 @@ func TestNodesKeepHostnamesAndAddresses(t *testing.T) {
 	if !placement.Match(onDB1, w.Node("n2")) || placement.Match(onDB1, n3) {
 		t.Error("the constraint does not match only the node that had the hostname first")
 	}
-	if n3.DataAddr.String() != "192.0.2.3" || n3.Status.Addr != "192.0.2.3" || !identity.IsConflict(n3.Status.Message) {
+	if n3.DataAddr.IsValid() || n3.Status.Addr != "192.0.2.3" || n3.Why() != reasons.Conflict {
 		t.Errorf("n3 is at %s (%s): %s", n3.DataAddr, n3.Status.Addr, n3.Status.Message)
 	}
 	before := w.Index()
@@ -66,7 +66,7 @@ func TestNodesKeepTheAddressTheyConnectFrom(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n2, n3 := w.Node("n2"), w.Node("n3"); n2.DataAddr != addr || n3.DataAddr == addr || !identity.IsConflict(n3.Status.Message) {
+	if n2, n3 := w.Node("n2"), w.Node("n3"); n2.DataAddr != addr || n3.DataAddr == addr || n3.Why() != reasons.Conflict {
 		t.Errorf("n2 is at %s and n3 at %s: %s", n2.DataAddr, n3.DataAddr, n3.Status.Message)
 	}
 }

@@ -3,7 +3,9 @@ package dispatcher
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -21,6 +23,10 @@ type Config struct {
 	// Barrier waits until Store has every write that was acknowledged before the call. If it is
 	// nil, Store is always up to date.
 	Barrier func(ctx context.Context) error
+	// Responds reports whether a node responds on a session with any manager. It needs Barrier. If it is nil, clones are not detected.
+	Responds func(ctx context.Context, node string) bool
+	// ReportClone tells a node the address of its clone. Responds needs it.
+	ReportClone func(ctx context.Context, node string, at netip.Addr) error
 	// Electing reports whether the managers are electing a leader. It may be nil.
 	Electing func() bool
 	// Revokes returns the changes among the events of a commit that take access away. The events are nil if commits were missed. The caller
@@ -38,6 +44,7 @@ type Dispatcher struct {
 	cache    *cache
 	liveness *liveness.Monitor
 	reports  chan report
+	stamp    atomic.Int64
 	// startSlots and sendSlots limit the sessions that send their first message, and any other one.
 	startSlots, sendSlots slots
 	// attachLocks serializes the requests of a node that create attachments.

@@ -1,6 +1,7 @@
 package dispatcher
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/netip"
@@ -11,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
@@ -147,6 +149,7 @@ func (d *Dispatcher) store(ctx context.Context, batch []report) error {
 func applyReports(tx *store.Tx, batch []report, now time.Time) {
 	status, exposed, marks := map[string]swarm.TaskStatus{}, map[string][]uint16{}, map[string]mark.Set{}
 	var order []string
+	why := map[string]*reasons.Task{}
 	descriptions := map[string]report{}
 	for _, r := range batch {
 		if r.description != nil {
@@ -168,7 +171,7 @@ func applyReports(tx *store.Tx, batch []report, now time.Time) {
 			if !seen {
 				order = append(order, t.ID)
 			}
-			status[t.ID], marks[t.ID] = u.Status, u.Marks
+			status[t.ID], marks[t.ID], why[t.ID] = u.Status, u.Marks, u.Reason
 			if len(u.Exposed) > 0 {
 				exposed[t.ID] = exposedPorts(u)
 			}
@@ -181,6 +184,7 @@ func applyReports(tx *store.Tx, batch []report, now time.Time) {
 			started = append(started, &t)
 		}
 		t.Status = status[id]
+		t.SetReason(*cmp.Or(why[id], new(reasons.TaskFromText(t.Status))))
 		finishReload(&t)
 		if ports := exposed[id]; ports != nil {
 			t.Exposed = ports

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Revocation is a change that takes access away. It concerns all nodes, because managers forget the tasks of those that are down.
@@ -145,7 +146,7 @@ func (d *Dispatcher) confirm(ctx context.Context, open []*Revocation) {
 		missing := map[string]protocol.MissingNode{}
 		for _, m := range r.Missing {
 			n := c.nodes[m.ID]
-			if n == nil || !placement.Reached(n) && (n.Stopping || n.Status.Message == protocol.LeftMessage) {
+			if n == nil || !placement.Reached(n) && (n.Stopping || n.Why() == reasons.Left) {
 				continue // it serves nothing until a manager sends it the state
 			}
 			switch {

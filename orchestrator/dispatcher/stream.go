@@ -32,6 +32,9 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = d.admit(r.Context(), node)
 	}
+	if err == nil {
+		err = d.checkMachine(r.Context(), node, req, remoteAddr(r))
+	}
 	if err != nil {
 		rpc.Fail(w, err)
 		return
@@ -113,7 +116,7 @@ func (d *Dispatcher) stream(ctx context.Context, s *session, send func(*protocol
 	}
 	heartbeat := func() error {
 		s.period = d.liveness.Period()
-		err := send(&protocol.Message{Heartbeat: s.period})
+		err := send(&protocol.Message{Heartbeat: s.period, Stamp: d.stamp.Load()})
 		idle.Reset(d.untilHeartbeat())
 		return err
 	}
@@ -175,3 +178,6 @@ func (p commonParts) encode(m protocol.Message) (out rpc.Parts, err error) {
 	out.Add("}\n")
 	return out, err
 }
+
+// AnnounceStamp sets Message.Stamp for the next heartbeats.
+func (d *Dispatcher) AnnounceStamp(at time.Time) { d.stamp.Store(at.UnixNano()) }

@@ -69,4 +69,11 @@ var (
 		"A stack's default `mesh.policy` (`meshctl policy default --stack`). It outlasts `stack rm`.")
 	Restricted = cluster.declare("mesh.policy.restricted", "=192.0.2.0/24", Label{Parser: "netpolicy"},
 		"Tasks reach these ranges only if `mesh.allow.to` has a range within them (`meshctl policy restrict`).")
+	LogLimit = cluster.declare("mesh.log-limit", "="+DefaultLogLimit, Label{Check: checkLogLimit},
+		"Limits the log of each new task that has no other limit. Also takes `off`.")
+	BackupPassword = cluster.declare("mesh.backup-password", "", Label{Check: oneOf(Saved, Unsaved)},
+		"meshd records here whether a user has the password of the volumes' backups.")
 )
+
+// Values of BackupPassword. It is missing if an earlier version has set the target.
+const Saved, Unsaved = "saved", "unsaved"

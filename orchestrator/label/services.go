@@ -1,6 +1,11 @@
 package label
 
-import "github.com/meshd/meshd/orchestrator/protocol/feature"
+import (
+	"fmt"
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
+)
 
 var (
 	services  = section{"services", OnService}
@@ -108,7 +113,22 @@ var (
 	ScheduleMissed = jobs.declare("mesh.schedule.missed", "=skip", Label{Parser: "cron"},
 		"Skips runs that were missed without a leader. `run` (default) catches up once.")
 	ScheduleHistory = jobs.declare("mesh.schedule.history", "=3", Label{Parser: "cron"}, "How many past runs keep their tasks.")
+	Timeout         = jobs.declare("mesh.timeout", "=2h", Label{Check: checkTimeLimit, Needs: feature.TimeLimits},
+		"A task of a job that runs for longer is stopped, and has failed. The job needs no schedule.")
 )
+
+func checkTimeLimit(key, value string) error {
+	if d, err := time.ParseDuration(value); err != nil || d < time.Second {
+		return fmt.Errorf("label %s=%s: must be at least 1s, with the unit s, m or h", key, value)
+	}
+	return nil
+}
+
+// TimeLimit returns the value of Timeout, or zero if there is none.
+func TimeLimit(labels map[string]string) time.Duration {
+	d, _ := time.ParseDuration(labels[Timeout]) // the API has checked it
+	return d
+}
 
 // Values of the label UpdateErrors.
 const (

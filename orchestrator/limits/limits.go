@@ -174,3 +174,7 @@ func parseLabel(labels map[string]string, label string, usual, most int) (int, e
 	}
 	return n, nil
 }
+
+// RaftReserve is the disk space that a manager keeps for its log, in bytes. It holds thousands of changes, so users can still remove
+// what has filled the disk.
+const RaftReserve = 16 << 20

@@ -41,7 +41,7 @@ type Config struct {
 	// If it is nil, the addresses in the node objects stay as they are.
 	Members func() map[string]string
 	// HostResponds reports whether a host responds although its node sends no heartbeats. Such a node is
-	// marked down only after daemonGrace more. If it is nil, hosts are not probed.
+	// marked down only after DaemonGrace more. If it is nil, hosts are not probed.
 	HostResponds func(ctx context.Context, addr netip.Addr) bool
 	// Heartbeat is the heartbeat period that agents are told, and the longest time without a
 	// message on a session. Default 1 s.

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// daemonGrace is how much longer than its lease a node may be silent while its host responds.
+	// DaemonGrace is how much longer than its lease a node may be silent while its host responds.
 	// Then only the daemon is gone, because of an upgrade or a crash, and the tasks still run. On an
 	// overloaded machine it can take 15 seconds to be back.
-	daemonGrace = 20 * time.Second
+	DaemonGrace = 20 * time.Second
 	// answerTimeout is short, because it delays the replacement of tasks on hosts that are down.
 	answerTimeout = 250 * time.Millisecond
 )
@@ -49,7 +49,7 @@ func (m *Monitor) reachableHosts(ctx context.Context, now time.Time) map[string]
 		for _, n := range v.Nodes() {
 			_, since := m.ledger.lastHeartbeat(n.ID, now)
 			silence := now.Sub(since)
-			if n.Status.State == swarm.NodeStateReady && n.DataAddr.IsValid() && silence > m.downAfter() && silence <= m.downAfter()+daemonGrace {
+			if n.Status.State == swarm.NodeStateReady && n.DataAddr.IsValid() && silence > m.downAfter() && silence <= m.downAfter()+DaemonGrace {
 				silent[n.ID] = n.DataAddr
 			}
 		}

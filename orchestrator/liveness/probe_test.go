@@ -46,7 +46,7 @@ func TestDaemonGrace(t *testing.T) {
 		}
 		beatFor(6 * time.Second)
 		states(swarm.NodeStateReady, swarm.NodeStateDown)
-		beatFor(daemonGrace - 5*time.Second)
+		beatFor(DaemonGrace - 5*time.Second)
 		states(swarm.NodeStateReady, swarm.NodeStateDown)
 		beatFor(5 * time.Second)
 		states(swarm.NodeStateDown, swarm.NodeStateDown)

@@ -24,9 +24,6 @@ type MissingNode struct {
 	Error string
 }
 
-// LeftMessage is the status of a node that is down because it has left.
-const LeftMessage = "the node left the swarm"
-
 // Reason says why a node is missing.
 type Reason string
 

@@ -22,6 +22,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/policy"
@@ -51,6 +52,8 @@ type SessionRequest struct {
 	Keys []EncryptionKey `json:",omitempty"`
 	// Stopping says that the host is shutting down and its tasks have to be replaced.
 	Stopping bool `json:",omitempty"`
+	// Resumed says that the node has had no session since its daemon started, and Moved that it has had none since its address changed.
+	Resumed, Moved bool `json:",omitempty"`
 	// MaxMessage is the size of the largest Message that the node accepts, in bytes. Earlier
 	// versions do not set it and accept 64 MiB.
 	MaxMessage int `json:",omitempty"`
@@ -70,6 +73,8 @@ type Message struct {
 	// other for a while, and the agent acknowledges it at once. If the agent receives nothing for
 	// three periods, it connects to another manager.
 	Heartbeat time.Duration `json:",omitempty"`
+	// Stamp comes with such a message. It changes with VolumeReply.Stamps, which the node then fetches with a report.
+	Stamp int64 `json:",omitempty"`
 	// Managers replaces the list of managers to which the agent may connect.
 	Managers []swarm.Peer `json:",omitempty"`
 	// Nodes are new or changed. With a full set of tasks, it has all nodes, unless NodesKept is set.
@@ -199,6 +204,8 @@ type Assignment struct {
 	// Early says that the task is prepared while the one that it replaces may still run. A Standby has no addresses, and never starts.
 	Early   bool `json:",omitempty"`
 	Standby bool `json:",omitempty"`
+	// LogLimit is the size of the task's log in bytes if neither its spec nor the engine limits that, or zero.
+	LogLimit int64 `json:",omitempty"`
 	// Reload is set until the managers know its result.
 	Reload Reload `json:",omitzero"`
 }
@@ -331,6 +338,8 @@ type StatusReport struct {
 type StatusUpdate struct {
 	TaskID string
 	Status swarm.TaskStatus
+	// Reason is nil for earlier versions, and for an ordinary status.
+	Reason *reasons.Task `json:",omitempty"`
 	// Exposed are the TCP ports that the container's image names, the lowest first, at most MaxExposed. It is set once the task runs.
 	Exposed []uint16 `json:",omitempty"`
 	// Marks are those of the volumes that the task writes to, unless its assignment has them. They are set once it starts.

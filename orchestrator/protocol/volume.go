@@ -3,12 +3,16 @@ package protocol
 import (
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // MaxVolumes limits the named volumes that a node reports.
 const MaxVolumes = 5000
+
+// DecideTimeout limits how long after the start of meshd tasks wait for the comparison of stamps. It still stops them if it comes later.
+const DecideTimeout = 2 * time.Minute
 
 // VolumeReport lists the named volumes of the sender. A node sends it in each session, and after each change.
 type VolumeReport struct {
@@ -19,6 +23,11 @@ type VolumeReport struct {
 	Marked bool `json:",omitempty"`
 	// Removed names the volumes that a user has asked to remove since the last report, sorted.
 	Removed []string `json:",omitempty"`
+	// Stamped says that the sender reports stamps.
+	Stamped bool `json:",omitempty"`
+	// Seen and Witnessed are Stamp and Stamps of the last reply.
+	Seen      time.Time            `json:",omitzero"`
+	Witnessed map[string]time.Time `json:",omitempty"`
 }
 
 // VolumeReply answers a VolumeReport. Earlier versions leave it empty.
@@ -32,6 +41,17 @@ type VolumeReply struct {
 	Forgotten []string `json:",omitempty"`
 	// Again asks for another report soon, because the records do not match this one.
 	Again bool `json:",omitempty"`
+
+	// Undecided says that the manager cannot tell yet whether the volumes have the newest data. The fields below are then void.
+	Undecided bool `json:",omitempty"`
+	// Stamp is for the volumes that tasks write to, except for the Invalid ones. Those that are also Outdated must not be used.
+	Stamp    time.Time `json:",omitzero"`
+	Invalid  []string  `json:",omitempty"`
+	Outdated []string  `json:",omitempty"`
+	// Excused says that enough other nodes remember Stamps.
+	Excused bool `json:",omitempty"`
+	// Stamps are those of the only manager's volumes, for its workers to remember.
+	Stamps map[string]time.Time `json:",omitempty"`
 }
 
 // TaskVolume says what the managers know of a named volume of a task.
@@ -58,6 +78,8 @@ type Volume struct {
 	// Options is a checksum of the driver and its options, or zero if they are unknown. The options may contain passwords.
 	Options uint32    `json:",omitempty"`
 	Mark    mark.Mark `json:",omitempty"`
+	// Written is the volume's stamp, or zero if it has none.
+	Written time.Time `json:",omitzero"`
 }
 
 // volumeName matches the names that the engine's own driver accepts.
@@ -65,7 +87,9 @@ var volumeName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*$`)
 
 // Valid reports whether a volume may be in a report.
 func (v Volume) Valid() bool {
-	return len(v.Name) <= MaxName && volumeName.MatchString(v.Name) && v.Mark.Valid()
+	const lastYear = 9000 // JSON must be able to express later stamps
+	return len(v.Name) <= MaxName && volumeName.MatchString(v.Name) && v.Mark.Valid() &&
+		max(v.Written.Year(), v.Mark.InstalledAt().Year()) <= lastYear
 }
 
 // Validate implements rpc.Validator.

@@ -1,8 +1,12 @@
 package store
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 )
 
@@ -116,7 +120,7 @@ type Stack struct {
 	Name string
 	// Networks has the IDs of shared networks.
 	Networks []string `json:",omitempty"`
-	// Hosts has names and wildcards, and Ports entries such as "80/tcp", "5000-5010/udp" and "auto". Paths may end in ":ro".
+	// Hosts has names and wildcards, and Ports the texts of PortGrants. Paths may end in ":ro".
 	Hosts, Ports, Paths []string `json:",omitempty"`
 	// MaxReplicas and MaxMemory, in bytes, limit the sum of the stack's services, unless they are zero.
 	MaxReplicas, MaxMemory int64 `json:",omitempty"`
@@ -137,3 +141,69 @@ func (v *View) Stack(name string) *Stack { return stackTable.in(v).get(name) }
 
 // Stacks returns the grants of all stacks.
 func (v *View) Stacks() []*Stack { return stackTable.in(v).all() }
+
+const (
+	// AutoPort grants the ports whose numbers meshd chooses.
+	AutoPort = "auto"
+	// OnLoopback begins a grant that holds only for the loopback addresses. Earlier versions keep such an entry, and grant nothing for it.
+	OnLoopback = "127.0.0.1:"
+)
+
+// PortGrant is an entry of Stack.Ports. For AutoPort, it has neither a protocol nor numbers.
+type PortGrant struct {
+	Protocol    network.IPProtocol
+	First, Last uint32
+	Loopback    bool
+}
+
+// ParsePortGrant parses an entry of Stack.Ports, and reports whether it is valid.
+func ParsePortGrant(text string) (g PortGrant, valid bool) {
+	if text, g.Loopback = strings.CutPrefix(text, OnLoopback); text == AutoPort {
+		return g, true
+	}
+	r, err := network.ParsePortRange(text)
+	g.Protocol, g.First, g.Last = r.Proto(), uint32(r.Start()), uint32(r.End())
+	return g, err == nil && g.First > 0 && slices.Contains([]network.IPProtocol{network.TCP, network.UDP, network.SCTP}, g.Protocol)
+}
+
+// String returns the entry.
+func (g PortGrant) String() (text string) {
+	if g.Loopback {
+		text = OnLoopback
+	}
+	switch g.Last {
+	case 0:
+		return text + AutoPort
+	case g.First:
+		return fmt.Sprintf("%s%d/%s", text, g.First, g.Protocol)
+	}
+	return fmt.Sprintf("%s%d-%d/%s", text, g.First, g.Last, g.Protocol)
+}
+
+// Overlaps reports whether two grants have a number in common, on any address.
+func (g PortGrant) Overlaps(o PortGrant) bool {
+	return g.First > 0 && g.Protocol == o.Protocol && g.First <= o.Last && o.First <= g.Last
+}
+
+// PortGrants returns the valid entries of Ports.
+func (o *Stack) PortGrants() (out []PortGrant) {
+	for _, text := range o.Ports {
+		if g, valid := ParsePortGrant(text); valid {
+			out = append(out, g)
+		}
+	}
+	return out
+}
+
+// GrantedToOthers returns a function that reports whether a port is granted to one of all, other than stack.
+func GrantedToOthers(all []*Stack, stack string) func(network.IPProtocol, uint32) bool {
+	var grants []PortGrant
+	for _, o := range all {
+		if o.Name != stack {
+			grants = append(grants, o.PortGrants()...)
+		}
+	}
+	return func(protocol network.IPProtocol, number uint32) bool {
+		return slices.ContainsFunc(grants, PortGrant{Protocol: protocol, First: number, Last: number}.Overlaps)
+	}
+}

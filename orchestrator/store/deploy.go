@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 )
@@ -31,7 +32,7 @@ type Deploy struct {
 	Open bool `json:",omitempty"`
 	// Incomplete is set if a part of the stack was refused, or may not have arrived.
 	Incomplete bool `json:",omitempty"`
-	// Unfinished is set if the deploy had not been rolled out when the next one began.
+	// Unfinished is set if the deploy is no target for rollbacks. Earlier versions know only this, and not Result.
 	Unfinished bool `json:",omitempty"`
 	// Services has the key of a Revision for each service, by name.
 	Services map[string]string `json:",omitempty"`
@@ -41,7 +42,29 @@ type Deploy struct {
 	Files map[string]uint64 `json:",omitempty"`
 	// Changed names the services, secrets and configs that differ from the previous deploy.
 	Changed []string `json:",omitempty"`
+	// The result depends on Awaits, the services that the client has sent, sorted, and on Rotated, the others that get its new secrets and
+	// configs. Unsent are those that only the client's file has. Earlier versions set none of them.
+	Awaits, Rotated, Unsent []string `json:",omitempty"`
+	// Result is empty until a leader judges the deploy. Why explains a failure, and quotes nothing that a container has printed.
+	Result Result `json:",omitempty"`
+	Why    string `json:",omitempty"`
+	// Retried is when a deploy that had not succeeded was sent again, or has recovered by itself.
+	Retried time.Time `json:",omitzero"`
 }
+
+// Result is the result of a deploy.
+type Result string
+
+// The results. Only Pending, and Failed in the newest deploy of a stack, can still change.
+const (
+	Pending   Result = "pending"
+	RolledOut Result = "rolled_out"
+	Failed    Result = "failed"
+	Replaced  Result = "replaced" // by another change, before the result was known
+)
+
+// Began returns when the attempt began that Result belongs to.
+func (o *Deploy) Began() time.Time { return cmp.Or(o.Retried, o.CreatedAt) }
 
 // Revision is the spec that a service had after one or more deploys.
 type Revision struct {

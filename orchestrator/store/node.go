@@ -7,11 +7,15 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Node is a node of the cluster.
 type Node struct {
 	swarm.Node
+	// Reason belongs to Status. Read it with Why.
+	Reason reasons.Stored[reasons.Node] `json:",omitzero"`
 	// DataAddr is the address that peers send overlay traffic to.
 	DataAddr netip.Addr
 	// AddrConfirmed is set if the node connected to a manager from DataAddr. Other nodes that connect
@@ -30,6 +34,19 @@ type Node struct {
 	// Entry is set while the node holds a floating address that another node could take. A drain leaves its tasks alone until the address
 	// has moved, because clients may reach only those.
 	Entry bool `json:",omitempty"`
+}
+
+// Why returns the reason for the status of the node.
+func (o *Node) Why() reasons.Node {
+	if o.Reason.Explains(o.Status.Message) {
+		return o.Reason.Reason
+	}
+	return reasons.NodeFromText(o.Status)
+}
+
+// Explain replaces the message in the status of the node.
+func (o *Node) Explain(why reasons.Node, message string) {
+	o.Status.Message, o.Reason = message, reasons.Beside(why, message)
 }
 
 // Kind implements Object.
@@ -65,6 +82,16 @@ const takenMark = " (name taken)"
 
 // Hostname returns the hostname that the node reports.
 func (o *Node) Hostname() string { return strings.TrimSuffix(o.Description.Hostname, takenMark) }
+
+// NodeRef returns what names a node in a command: its hostname, or its ID if another node has the same one, as after a rejoin.
+func (v *View) NodeRef(id, hostname string) string {
+	for _, n := range v.Nodes() {
+		if n.ID != id && n.Hostname() == hostname {
+			return id
+		}
+	}
+	return hostname
+}
 
 // HostnameTaken reports whether another node had this hostname first. Constraints on the
 // hostname then match only the other node.

@@ -133,11 +133,28 @@ const (
 	MapFilling         ConditionType = "map_filling"         // the map Name, whose capacity is Total
 	NetworkBehind      ConditionType = "network_behind"      // the networks in Name
 	RenewalOverdue     ConditionType = "renewal_overdue"     // the node's certificate Expires
+	NodeCloned         ConditionType = "node_cloned"         // a copy of the machine runs at the address Name
+	AddressLost        ConditionType = "address_lost"        // the machine lacks the node's address, and reaches the managers from the address Name
 	RouteFails         ConditionType = "route_fails"         // Count of Total requests for the route Name of Service
 	RouteUnserved      ConditionType = "route_unserved"      // requests for the route Name of Service find no task
+	ConnectionsFail    ConditionType = "connections_fail"    // like RouteFails, for a published port or a virtual IP
+	PortTaken          ConditionType = "port_taken"          // the service Name, or else another program, has the port Count of the HTTP proxy
+	LookupsFail        ConditionType = "lookups_fail"        // Count of Total lookups of names outside of the cluster
+	MachineFault       ConditionType = "machine_fault"       // the doctor's check Name has found Error
 	CallsFail          ConditionType = "calls_fail"          // the Error of calls to the port Name of Service, or without Name of its own calls
+	ForeignWriter      ConditionType = "foreign_writer"      // the container Name or the process Count can write to the data of Service
+	SecondServer       ConditionType = "second_server"       // the same for a database server, or without them for another task
 	CertificateExpires ConditionType = "certificate_expires" // that for the host Name of Service Expires
 	CertificateMissing ConditionType = "certificate_missing" // orders for the host Name of Service fail
+)
+
+// These types explain DiskLow and DiskFilling, and are no problems of their own. They say what is largest on the disk, with Total bytes.
+const (
+	LargestLog       ConditionType = "largest_log"       // that of the container Name of Service; Error has its directory
+	LargestContainer ConditionType = "largest_container" // the writable layer of the container Name
+	LargestVolume    ConditionType = "largest_volume"    // the volume Name; Error has its directory
+	LargestImages    ConditionType = "largest_images"    // all unused images
+	LargestCache     ConditionType = "largest_cache"     // the build cache
 )
 
 // Condition is something wrong that only a node can know. Its figures are those of its beginning, since each change is a write.

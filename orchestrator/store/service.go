@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Service is a service that a user has created.
@@ -19,6 +20,8 @@ type Service struct {
 	SpecVersion uint64
 	// UpdateVersion is the SpecVersion that UpdateStatus belongs to.
 	UpdateVersion uint64 `json:",omitempty"`
+	// Reason belongs to UpdateStatus. Read it with Why.
+	Reason reasons.Stored[reasons.Update] `json:",omitzero"`
 	// Hold is set while no task of SpecVersion may start. It needs LevelKinds.
 	Hold *Hold `json:",omitempty"`
 	// FileChanges has the Versions.Changes of the service's secrets and configs at its last update, by ID. It outlasts a rollback, so that
@@ -36,6 +39,19 @@ type Service struct {
 	WokenBy string `json:",omitempty"`
 	// Schedule is set for scheduled jobs.
 	Schedule *Schedule `json:",omitempty"`
+}
+
+// Why returns the reason for the status of the service's update.
+func (o *Service) Why() reasons.Update {
+	if u := o.UpdateStatus; u != nil && o.Reason.Explains(u.Message) {
+		return o.Reason.Reason
+	}
+	return reasons.UpdateFromText(o.UpdateStatus)
+}
+
+// SetUpdate replaces the status of the service's update.
+func (o *Service) SetUpdate(why reasons.Update, u swarm.UpdateStatus) {
+	o.UpdateStatus, o.Reason = &u, reasons.Beside(why, u.Message)
 }
 
 // Kind implements Object.
@@ -135,6 +151,9 @@ type Schedule struct {
 	Since time.Time
 	// Skipped is the number of runs that were skipped since the schedule was set.
 	Skipped uint64 `json:",omitempty"`
+	// Fruitless counts the last periods that have ended without a success, and FruitlessSince is when the first of them began.
+	Fruitless      uint64    `json:",omitempty"`
+	FruitlessSince time.Time `json:",omitzero"`
 }
 
 // Spec is an immutable version of a service's task template. Tasks refer to it, so that 10,000

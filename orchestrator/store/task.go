@@ -7,6 +7,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+	"github.com/meshd/meshd/orchestrator/volumes/database"
 )
 
 // Task is a run of a service's container. In the store its swarm.Task.Spec is empty (see Spec),
@@ -19,6 +21,8 @@ import (
 type Task struct {
 	swarm.Task
 	SpecVersion uint64
+	// Reason belongs to Status. Read it with Why.
+	Reason reasons.Stored[reasons.Task] `json:",omitzero"`
 	// Wanted are the addresses that an attachment requests.
 	Wanted []netip.Addr `json:",omitempty"`
 	// Beside is set if the container of an attachment needs the DNS server of its engine.
@@ -50,6 +54,8 @@ type Task struct {
 	Slept bool `json:",omitempty"`
 	// OneOff is set if the task runs a one-off command.
 	OneOff *OneOff `json:",omitempty"`
+	// Serves is set if the task runs a database server on storage that nodes share. Earlier versions ignore it.
+	Serves *database.Claim `json:",omitempty"`
 	// Reload is the last reload of the task, or nil.
 	Reload *Reload `json:",omitempty"`
 	// Exposed are the TCP ports that the image names. The HTTP entry leads requests there.
@@ -58,6 +64,28 @@ type Task struct {
 	// once it was granted; see tasklife.Leased.
 	Fenced bool   `json:",omitempty"`
 	Lease  string `json:",omitempty"`
+}
+
+// Why returns the reasons for the status of the task.
+func (o *Task) Why() reasons.Task {
+	if o.Reason.Explains(o.Status.Message, o.Status.Err) {
+		return o.Reason.Reason
+	}
+	return reasons.TaskFromText(o.Status)
+}
+
+// SetReason stores the reasons for the present status. An ordinary status takes no room.
+func (o *Task) SetReason(why reasons.Task) {
+	if o.Reason = (reasons.Stored[reasons.Task]{}); why != 0 || o.Status.Err != "" {
+		o.Reason = reasons.Beside(why, o.Status.Message+o.Status.Err)
+	}
+}
+
+// Explain replaces the error in the status of the task.
+func (o *Task) Explain(why reasons.Task, text string) {
+	why |= o.Why() & reasons.InMessage
+	o.Status.Err = text
+	o.SetReason(why)
 }
 
 // Kind implements Object.

@@ -39,6 +39,16 @@ type Volume struct {
 	Replaced bool `json:",omitempty"`
 	// Appeared is when the volume was first seen. It is zero if an operation has filled it, or if it is older than LevelMarks.
 	Appeared time.Time `json:",omitzero"`
+
+	// Earlier versions ignore the fields below.
+
+	// Written is the newest stamp of the data. If the node has only older data, Replaced is set, and ReturnedTo is the time of that.
+	Written    time.Time `json:",omitzero"`
+	ReturnedTo time.Time `json:",omitzero"`
+	// NewerOn is the ID of a node that has newer data than this missing copy had.
+	NewerOn string `json:",omitempty"`
+	// Forgotten is set if tasks had used the copy before it was recorded.
+	Forgotten bool `json:",omitempty"`
 }
 
 // Lineage identifies the data through moves and restores. A volume that starts empty has a new one, so its backups do not push

@@ -4,11 +4,10 @@
 package tasklife
 
 import (
-	"strings"
-
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Rank returns the position of a state in the life of a task. Unknown states have rank 0 and
@@ -105,17 +104,14 @@ const (
 	// NeedsStopFirst is the message if the other task is its predecessor and is not being stopped. Nodes send it to the leader, so it must
 	// not change.
 	NeedsStopFirst = "cannot start beside the previous task"
+	// SecondServer begins the error of a task that waits because another database server has its data directory.
+	SecondServer = "a second server would corrupt the data"
 	// AwaitsLease begins the error of a fenced task without its lease.
 	AwaitsLease = "waiting for the lease"
 )
 
 // Parts of the errors of a task whose ports or networks are still used by removed tasks.
 const NotStopped, NotExited = "has not stopped yet", "have not exited yet"
-
-// AwaitsStop reports whether a status says that the task waits for other containers to stop.
-func AwaitsStop(s swarm.TaskStatus) bool {
-	return strings.HasPrefix(s.Err, WaitingFor) || strings.Contains(s.Err, NotStopped) || strings.Contains(s.Err, NotExited)
-}
 
 // Beginnings of texts in Status.Err that are not failures. They are there because "service ps" shows no other text of a task.
 const (
@@ -127,12 +123,17 @@ const (
 	LocalImage = "using the node's local image"
 )
 
-// Problem returns the error in a status, or "" if there is none or it is not a failure.
-func Problem(s swarm.TaskStatus) string {
-	if strings.HasPrefix(s.Err, Pulling) || strings.HasPrefix(s.Err, LocalImage) || strings.HasPrefix(s.Err, AwaitsVolume) {
+// Problem returns the error of a task, or "" if there is none or it is not a failure.
+func Problem(t *store.Task) string {
+	if t.Why().Has(reasons.Harmless) {
 		return ""
 	}
-	return s.Err
+	return t.Status.Err
+}
+
+// Sleeps reports whether a task is prepared, and only waits for its service to wake. s may be nil.
+func Sleeps(s *store.Service, t *store.Task) bool {
+	return s != nil && s.Asleep() && !t.Hook() && t.Status.State == swarm.TaskStateReady && Desired(t) == swarm.TaskStateReady
 }
 
 // IsJob reports whether a service is a job, whose tasks run to completion.

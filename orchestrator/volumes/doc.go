@@ -8,7 +8,8 @@
 // scheduler asks where the data of a task is (home.go).
 //
 // A name does not identify data, so each owned copy has a mark that its node checks. If the node reports none or another, the copy is
-// missing, and its tasks wait (identity.go) until a user restores, removes or releases it (release.go).
+// missing, and its tasks wait (identity.go) until a user restores, removes or releases it (release.go). The same holds for a copy
+// with older data than the cluster knew (history.go).
 //
 // Other services that mount a slot's volume run on its node (sharing.go), also before it exists (company.go).
 //

@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -107,8 +108,10 @@ func (l Locator) HomeOf(t *store.Task) Home {
 	slices.SortStableFunc(found, func(a, b candidates) int { return cmp.Compare(b.claim, a.claim) })
 	followed, near := l.followed(t, names)
 	// A volume that is shared with another service, such as one for backups, must not pull a task away from its own data.
+	// A command or a job of a project waits instead, since it would succeed with an empty one.
+	needsAll := label.InProject(spec.Template.ContainerSpec) && (Finite(s) || t.OneOff != nil)
 	for _, c := range append(shared, followed...) {
-		if with := append(slices.Clip(found), c); len(homeIn(with, false).Nodes) > 0 {
+		if with := append(slices.Clip(found), c); needsAll || len(homeIn(with, false).Nodes) > 0 {
 			found = with
 		}
 	}

@@ -35,6 +35,7 @@ func renew(v *store.View, c *store.Volume, m mark.Mark) {
 	if v.Level() >= store.LevelMarks {
 		c.Mark, c.Appeared = m, time.Now().UTC()
 		c.Origin, c.Missing, c.Replaced, c.Released = "", false, false, false
+		c.Written, c.ReturnedTo, c.NewerOn = time.Time{}, time.Time{}, ""
 	}
 }
 
@@ -47,6 +48,13 @@ func newCopy(v *store.View, name string, n *store.Node, m mark.Mark) *store.Volu
 
 // Loss describes a copy that is missing.
 func Loss(c *store.Volume) string {
+	switch {
+	case c.NewerOn == c.NodeID && c.Replaced:
+		return fmt.Sprintf("volume %s on node %s has newer data than the managers know of", c.Name, c.Hostname)
+	case Outdated(c):
+		return fmt.Sprintf("volume %s on node %s has older data than the cluster knew, from about %s, as after a return to a snapshot",
+			c.Name, c.Hostname, c.ReturnedTo.UTC().Format(time.RFC3339))
+	}
 	text := fmt.Sprintf("volume %s is missing on node %s", c.Name, c.Hostname)
 	if c.Replaced && c.Mark.External() {
 		text += ", where it now leads to another directory, such as a bare mount point"
@@ -59,13 +67,24 @@ func Loss(c *store.Volume) string {
 // LossAdvice lists the ways to go on after the loss of a copy. backup describes its newest backup, or is "" if it has none.
 func LossAdvice(v *store.View, c *store.Volume, backup string) string {
 	advice, instead := "if its disk is not mounted, mount it and restart the engine", "an EMPTY volume"
-	if how := OldCopyAdvice(v, c, NewestBackup(v, c).Time); how != "" {
+	switch newer := v.Node(c.NewerOn); {
+	case c.NewerOn == c.NodeID && c.Replaced:
+		return "go on with that data: meshctl volume release --yes " + c.Name
+	case newer != nil && c.NewerOn != c.NodeID:
+		advice = fmt.Sprintf("use the newer copy on node %s (meshctl volume export --node %s %s | meshctl volume import --yes --node %s %[3]s -)",
+			newer.Hostname(), newer.ID, c.Name, c.NodeID)
+	case Outdated(c):
+		advice = "if the newer disk still exists, start the machine with it"
+	}
+	if how := OldCopyAdvice(v, c, latest(NewestBackup(v, c).Time, c.ReturnedTo)); how != "" {
 		advice += ", or " + how
 	}
-	if backup != "" {
+	if backup != "" && !NewestBackup(v, c).Time.Before(c.ReturnedTo) {
 		advice += fmt.Sprintf(", or go back to %s (meshctl volume restore %s)", backup, c.Name)
 	}
-	if TakesReplacement(v, c) {
+	if TakesReplacement(v, c) && Outdated(c) {
+		return advice + ", or go on with the OLDER data: meshctl volume release --yes " + c.Name
+	} else if TakesReplacement(v, c) {
 		instead = "what is there now, which may be EMPTY"
 	}
 	return fmt.Sprintf("%s, or start with %s: meshctl volume release %s", advice, instead, c.Name)
@@ -96,7 +115,8 @@ func OldCopyAdvice(v *store.View, c *store.Volume, after time.Time) (advice stri
 			advice, after = "import the old copy that its recent move left on node "+n.Hostname(), op.CreatedAt
 		}
 		if i >= 0 && placement.Reached(v.Node(c.NodeID)) {
-			advice += fmt.Sprintf(" (meshctl volume export --node %s %s | meshctl volume import --yes %s -)", n.Hostname(), op.Kept[i].Name, c.Name)
+			advice += fmt.Sprintf(" (meshctl volume export --node %s %s | meshctl volume import --yes %s -)",
+				v.NodeRef(n.ID, n.Hostname()), op.Kept[i].Name, c.Name)
 		}
 	}
 	return advice

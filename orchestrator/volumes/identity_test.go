@@ -79,7 +79,7 @@ func (r *identityRig) expect(when, want string) {
 		if c := ownedBy(v, r.db, "data"); c != nil {
 			t := On(firstTask(r.db), c.NodeID)
 			got = []string{c.NodeID, string(Assigned(v, t)[0].Mark), c.Origin}
-			if Barred(v, t) != "" && len(Problems(v)) == 1 {
+			if _, why := Barred(v, t); why != "" && len(Problems(v)) == 1 {
 				got = append(got, "waits")
 			}
 		}

@@ -20,12 +20,22 @@ const volumesPerSecond, volumesBurst = 500, 2 * protocol.MaxVolumes
 // reportDelay is how long after an operation a report from before its install may arrive.
 const reportDelay = 3 * time.Second
 
-// Inventory returns the handler of protocol.PathVolumes. It stores which volumes a node has.
-func Inventory(s *store.Store, p store.Proposer) http.HandlerFunc {
-	limit := rpc.NewRateLimiter(volumesPerSecond, volumesBurst)
+const barrierTimeout = 2 * time.Second
+
+// Inventory returns the handler of protocol.PathVolumes. It stores which volumes a node has. barrier waits until the store is up to date.
+// announce gets the newest stamp of the only manager's volumes.
+func Inventory(s *store.Store, p store.Proposer, barrier func(context.Context) error, announce func(time.Time)) http.HandlerFunc {
+	limit, past := rpc.NewRateLimiter(volumesPerSecond, volumesBurst), newHistory(announce)
 	return rpc.Handler(func(ctx context.Context, report protocol.VolumeReport) (reply protocol.VolumeReply, _ error) {
 		node := rpc.Peer(ctx).NodeID
 		if err := limit.Wait(ctx, node, max(len(report.Volumes), control.MaxBatch/10)); err != nil {
+			return reply, err
+		}
+		compared := false
+		limited, cancel := context.WithTimeout(ctx, barrierTimeout)
+		defer cancel()
+		current := barrier(limited) == nil // a prune needs a reply even without a quorum
+		if err := store.Transact(ctx, s, p, func(tx *store.Tx) error { compared = past.compare(tx, node, report); return nil }); err != nil {
 			return reply, err
 		}
 		var recorded []string
@@ -44,6 +54,10 @@ func Inventory(s *store.Store, p store.Proposer) http.HandlerFunc {
 		}
 		s.View(func(v *store.View) {
 			reply = replyTo(v, node, report)
+			stamps := v.Level() >= store.LevelMarks
+			if reply.Undecided = stamps && (!current || !compared); stamps && current {
+				past.answer(v, node, report, &reply)
+			}
 			reply.Forgotten = slices.DeleteFunc(recorded, func(name string) bool { return v.Volume(name, node) != nil })
 		})
 		return reply, nil
@@ -70,6 +84,9 @@ func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) erro
 			c := newCopy(tx.View, name, n, v.Mark)
 			// The container of a task that is prepared ahead of its data creates an empty volume.
 			c.Remote, c.Options, c.Stale = v.Remote, v.Options, arrives(tx.View, name, nodeID)
+			if c.Mark != "" {
+				c.Written, c.Forgotten = v.Written, !v.Written.IsZero()
+			}
 			tx.Create(c)
 		}
 	}
@@ -96,12 +113,19 @@ func reconcile(v *store.View, c store.Volume, found *protocol.Volume, report pro
 	case found != nil && !marked:
 	case found != nil && found.Remote && (c.Remote || overtaken(v, &c, marked)):
 		c.Mark = "" // a node does not look at such a volume for a report, because its server may hang
+	case isCopy(&c, found) && behind(&c, found.Written) && irreplaceable(v, &c) && (report.Stamped || Outdated(&c)):
+		if report.Seen.After(c.Written) { // otherwise the report may have been overtaken
+			setOutdated(&c, found.Written)
+		}
 	case isCopy(&c, found):
 		c.Mark, c.Missing, c.Replaced = found.Mark, false, false
+		if c.ReturnedTo, c.NewerOn = (time.Time{}), ""; report.Stamped {
+			c.Written = found.Written
+		}
 	case reserved(v, &c) && (!removed || c.Stale || OpOn(v, c.Name, c.NodeID) != nil), !removed && overtaken(v, &c, marked):
 		return &c
 	case !removed && marked && irreplaceable(v, &c):
-		c.Missing, c.Replaced = true, found != nil
+		c.Missing, c.Replaced, c.ReturnedTo = true, found != nil, time.Time{}
 		return &c
 	case found != nil:
 		renew(v, &c, found.Mark)
@@ -147,7 +171,7 @@ func replyTo(v *store.View, nodeID string, report protocol.VolumeReport) (out pr
 		installed := c.Origin != "" || has != nil && !has.Mark.InstalledAt().IsZero()
 		// A copy without an owner may be the other half of a split volume, or be on a machine that has joined again.
 		wanted := slices.ContainsFunc(v.VolumesNamed(c.Name), func(o *store.Volume) bool { return len(o.Services) > 0 })
-		if wanted || installed || c.Released || c.Stale || OpOn(v, c.Name, nodeID) != nil {
+		if wanted || installed || c.Forgotten || c.Released || c.Stale || OpOn(v, c.Name, nodeID) != nil {
 			out.Protected = append(out.Protected, c.Name)
 		}
 		if !owned || !report.Marked {

@@ -66,5 +66,6 @@ func RequireHome(c *store.Cluster) bool {
 // requiresHome reports whether the tasks of a service run only on the node with their volumes.
 func requiresHome(v *store.View, s *store.Service) bool {
 	value := s.Spec.Labels[label.Volume]
-	return value == Pinned || value != Anywhere && RequireHome(v.Cluster())
+	project := label.InProject(s.Spec.TaskTemplate.ContainerSpec) && v.Cluster() != nil && v.Cluster().Spec.Labels[label.Volume] == ""
+	return value == Pinned || value != Anywhere && (project || RequireHome(v.Cluster()))
 }

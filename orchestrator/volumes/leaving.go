@@ -50,8 +50,8 @@ func Unmoved(v *store.View, c *store.Volume) string {
 	for _, owner := range c.Services {
 		switch s := v.ServiceByName(owner); {
 		case s == nil || SlotVolumes(s, c.Name) == nil:
-		case slices.ContainsFunc(Owned(s.Active().Mode, &s.Active().TaskTemplate), func(m mount.Mount) bool { return driverOf(m).Options["device"] != "" }):
-			return "a volume of service " + owner + " is a directory or a device of the node"
+		case len(devicesOf(s)) > 0:
+			return "a volume of service " + owner + " is a directory or a device of the node: " + strings.Join(devicesOf(s), ", ")
 		case SettingsOf(v, owner).Move:
 			why = ""
 		case requiresHome(v, s):
@@ -64,6 +64,16 @@ func Unmoved(v *store.View, c *store.Volume) string {
 		return "the meshd version on the node cannot move volumes"
 	}
 	return why
+}
+
+// devicesOf returns the directories and devices to which the volumes of a service are bound.
+func devicesOf(s *store.Service) (paths []string) {
+	for _, m := range Owned(s.Active().Mode, &s.Active().TaskTemplate) {
+		if device := driverOf(m).Options["device"]; device != "" {
+			paths = append(paths, device)
+		}
+	}
+	return paths
 }
 
 // Stays reports whether a task may run on its node in spite of a drain or a constraint, because its volumes have yet to move.

@@ -179,6 +179,10 @@ func inherit(tx *store.Tx, gone *store.Volume) bool {
 	}
 	next := *copies[i]
 	next.Services, next.Origin = gone.Services, gone.Lineage()
+	if behind(gone, next.Written) {
+		setOutdated(&next, next.Written)
+		next.Written, next.Appeared = gone.Written, gone.Appeared
+	}
 	tx.Update(&next)
 	return true
 }

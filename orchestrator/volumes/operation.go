@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
@@ -140,26 +141,26 @@ func Switch(tx *store.Tx, op *store.VolumeOp) error {
 }
 
 // Barred returns why a task must not start on its node now, or "" if it may.
-func Barred(v *store.View, t *store.Task) string {
+func Barred(v *store.View, t *store.Task) (reasons.Task, string) {
 	for _, name := range Mounted(v, t) {
-		if why := barred(v, t, name, t.NodeID, true); why != "" {
-			return why
+		if why, text := barred(v, t, name, t.NodeID, true); text != "" {
+			return why, text
 		}
 	}
-	return ""
+	return 0, ""
 }
 
 // barred returns why a task must not be prepared or, if starts is set, started with a copy. It returns "" if it may.
-func barred(v *store.View, t *store.Task, name, nodeID string, starts bool) string {
+func barred(v *store.View, t *store.Task, name, nodeID string, starts bool) (reasons.Task, string) {
 	switch op, c := OpOn(v, name, nodeID), v.Volume(name, nodeID); {
 	case Relocates(op) && op.To == nodeID, op != nil && op.Phase == store.OpHolding && (starts || Relocates(op)):
-		return Awaiting(v, op, name)
+		return reasons.AwaitsVolume, Awaiting(v, op, name)
 	case c != nil && c.Stale:
-		return fmt.Sprintf("the outdated copy of volume %s on node %s has to be removed first", name, c.Hostname)
+		return 0, fmt.Sprintf("the outdated copy of volume %s on node %s has to be removed first", name, c.Hostname)
 	case lostTo(v, t, c):
-		return Loss(c)
+		return 0, Loss(c)
 	}
-	return ""
+	return 0, ""
 }
 
 // Awaiting returns the status of a task that waits for an operation on one of its volumes.
@@ -178,7 +179,7 @@ func (l Locator) BarredNodes(t *store.Task) (out map[string]string) {
 	}
 	for _, name := range Mounted(l.view, t) {
 		for _, id := range l.unsettledNodes(name) {
-			if why := barred(l.view, t, name, id, t.DesiredState != swarm.TaskStateReady); why != "" {
+			if _, why := barred(l.view, t, name, id, t.DesiredState != swarm.TaskStateReady); why != "" {
 				if out == nil {
 					out = map[string]string{}
 				}

@@ -94,7 +94,7 @@ func stillPossible(v *store.View, op *store.VolumeOp) error {
 		return err
 	}
 	for t := range v.EachTaskOnNode(op.To) {
-		noRoom := t.Status.State == swarm.TaskStatePending && tasklife.Wanted(t) && tasklife.Problem(t.Status) != ""
+		noRoom := t.Status.State == swarm.TaskStatePending && tasklife.Wanted(t) && tasklife.Problem(t) != ""
 		if t.AheadOf == op.ID && (tasklife.Failed(t) || noRoom) {
 			return conflict("%s cannot run on node %s: %s", taskName(v, t), n.Hostname(), t.Status.Err)
 		}
@@ -192,7 +192,7 @@ func awaited(v *store.View, op *store.VolumeOp, s *store.Service, t *store.Task)
 		case tasklife.Wanted(o) && o.Status.State == swarm.TaskStateRunning && withData:
 			return nil, ""
 		case tasklife.Wanted(o), o.HeldBy == op.ID, tasklife.Failed(o) && o.UpdatedAt.After(op.CreatedAt):
-			if last = o; tasklife.Problem(o.Status) != "" && !tasklife.In(o, tasklife.Held) && (withData || o.NodeID == "") {
+			if last = o; tasklife.Problem(o) != "" && !tasklife.In(o, tasklife.Held) && (withData || o.NodeID == "") {
 				problem = " (" + o.Status.Err + ")"
 			}
 		}

@@ -80,13 +80,14 @@ func (l Locator) splits(name string) (out []Problem) {
 // joinCommand returns the commands that take the tasks of a copy to another one.
 func (l Locator) joinCommand(c, to *store.Volume) string {
 	var steps []string
+	from, dest := l.view.NodeRef(c.NodeID, c.Hostname), l.view.NodeRef(to.NodeID, to.Hostname)
 	if !c.Released {
-		steps = append(steps, fmt.Sprintf("meshctl volume release %s --node %s", c.Name, c.Hostname))
+		steps = append(steps, fmt.Sprintf("meshctl volume release %s --node %s", c.Name, from))
 	}
 	for _, t := range boundUsers(l.view, c) {
 		for _, name := range portable(l.view, t) {
 			if other := l.view.Volume(name, c.NodeID); other != c && irreplaceable(l.view, other) && len(l.ownedCopies(name)) == 1 {
-				return strings.Join(append(steps, fmt.Sprintf("meshctl volume move %s --from %s --to %s", name, c.Hostname, to.Hostname)), " && ")
+				return strings.Join(append(steps, fmt.Sprintf("meshctl volume move %s --from %s --to %s", name, from, dest)), " && ")
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -104,7 +105,7 @@ func (l Locator) followed(t *store.Task, own []string) (found []candidates, near
 			continue
 		}
 		switch c := copies[0]; {
-		case accompanies(v, s) && (len(c.Services) == 0 || anchors(v, c) || l.hasHeir(c)):
+		case accompanies(v, s) && (len(c.Services) == 0 || anchors(v, c) || l.hasHeir(c) || label.InProject(s.Spec.TaskTemplate.ContainerSpec)):
 			if l.keeps(t, name) {
 				near = append(near, l.previousNode(t))
 			} else {

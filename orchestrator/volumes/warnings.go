@@ -24,7 +24,8 @@ func scaledUp(s *store.Service) (out []string) {
 	}
 	for _, m := range Owned(s.PreviousSpec.Mode, &s.Spec.TaskTemplate) {
 		if !PerSlot(m) {
-			out = append(out, fmt.Sprintf("replicas on one node now write to volume %s at the same time, and those on other nodes get empty ones: "+
+			out = append(out, fmt.Sprintf("replicas on one node now share volume %s, where a second PostgreSQL or Redis waits, "+
+				"and those on other nodes get empty ones: "+
 				"for a database, scale back to 1, or put {{.Task.Slot}} into the name of the volume", m.Source))
 		}
 	}

@@ -200,6 +200,7 @@ func (d *Driver) createNetwork(r createNetworkRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.ChecksPorts = true
 	return struct{}{}, d.store.change(func(s *saved) { s.Networks[r.NetworkID] = n })
 }
 

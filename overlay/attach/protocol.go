@@ -79,7 +79,9 @@ type network struct {
 	NoIPv4    bool `json:",omitempty"`
 	Internal  bool `json:",omitempty"`
 	Multicast bool `json:",omitempty"`
-	Gateways  []netip.Addr
+	// ChecksPorts refuses containers whose ports nobody publishes. Networks of earlier versions lack it, so that their containers still start.
+	ChecksPorts bool `json:",omitempty"`
+	Gateways    []netip.Addr
 	// Subnets are all subnets of the network. A container has at most one address per IP version.
 	Subnets []netip.Prefix `json:",omitempty"`
 }
@@ -159,6 +161,10 @@ func (r createNetworkRequest) network() (network, error) {
 func (r endpointRequest) endpoint(n network) (e endpoint, err error) {
 	if e.Attachment, err = r.attachment(n); err != nil {
 		return e, err
+	}
+	if ports := r.Options["com.docker.network.portmap"]; n.ChecksPorts && e.TaskID == "" && len(ports) > len("null") {
+		return e, errors.New("the ports of this container would not be published, because it is on a network of the cluster: " +
+			`create it through meshd's socket, or move its project with "meshctl compose up"`)
 	}
 	noGateway := ""
 	err = errors.Join(r.option(netopt.Interface, &e.Interface), r.option(netopt.InterfaceName, &e.InterfaceName), r.option(netopt.Hosts, &e.Hosts),

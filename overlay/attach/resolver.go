@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/calls"
 )
 
 // The engine writes each container's /etc/resolv.conf and names its own DNS server there. While a container is on the mesh network, rules
@@ -161,7 +162,7 @@ func (d *Driver) restoreQueries(e endpoint) error {
 		return err
 	}
 	defer ns.Close()
-	return errors.Join(nft.RestoreQueries(ns), nft.RestoreCalls(ns))
+	return errors.Join(nft.RestoreQueries(ns), calls.Restore(ns))
 }
 
 // DialEngineResolver connects to the engine's DNS server in the container that has an address on the mesh network. network is "udp" or "tcp".

@@ -19,7 +19,7 @@ func Exempt() []string {
 		meshd.Daemon.Attach meshd.Daemon.Examine meshd.Daemon.Examiner meshd.Daemon.Manager meshd.Daemon.Membership
 		meshd.Daemon.Node meshd.Daemon.Observe meshd.Daemon.Ports meshd.Daemon.Restore meshd.Daemon.Status
 		meshd.Daemon.TryContainer meshd.Standalone.AsLeader meshd.Standalone.ClusterStats meshd.Standalone.Journal
-		meshd.Standalone.Vault meshd.Standalone.VolumeProgress
+		meshd.Standalone.Vault meshd.Standalone.VolumeProgress meshd.Daemon.Reconnect meshd.Standalone.Located meshd.Standalone.Replay
 		meshd.Standalone.Lags meshd.Standalone.Members meshd.Standalone.Probe meshd.Standalone.Propose meshd.Standalone.Stats
 		meshd.Standalone.Enforcement meshd.Standalone.Revocations meshd.Standalone.Store meshd.Standalone.Watched meshd.Standalone.Without`)
 }

@@ -69,6 +69,8 @@ func testPages(_ *scene, p *page) {
 	p.see("shop_web running 3 of 3 shop.example.com, 8080", "office_crm down 0 of 1")
 	p.click("shop_web")
 	p.see("shop_web.1 running", "shop_web.3 running", "published at shop.example.com, 8080")
+	p.click("Traffic")
+	p.match("tr", `shop\.example\.com/? [<\d. ]+/s`)
 	p.click("Settings")
 	p.see("meshd/sample:latest", "shop_front")
 	p.click("Network")
@@ -83,7 +85,8 @@ func testPages(_ *scene, p *page) {
 	p.match(".changes li", `was created \d+ (s|min)`)
 
 	p.click("Map")
-	p.see("Outside", "shop_orders", "shop_db")
+	p.match(".drawing .stack", "^shop$")
+	p.match(".drawing .box", "orders 1/1")
 	seeTraffic(p)
 	p.click("Table")
 	p.see("shop_orders shop_api", "requests by host name shop_web")

@@ -23,7 +23,7 @@ func testOneStack(s *scene, p *page) {
 	p.click("Sign in")
 	p.see("dan (deployer)")
 	p.do("forget earlier requests", chromedp.Evaluate[chromedp.Void]("performance.clearResourceTimings()"))
-	for link := range strings.FieldsSeq("Overview Map Nodes node1 Routes Networks Volumes Secrets Configs Stacks office Deploys Logs Policy Services office_desk Logs Settings Network History Tasks") {
+	for link := range strings.FieldsSeq("Overview Map Nodes node1 Routes Networks Volumes Secrets Configs Stacks office Deploys Logs Policy Services office_desk Traffic Logs Settings Network History Tasks") {
 		p.click(link)
 		p.do("draw "+link, chromedp.Evaluate[chromedp.Void]("window.drawn = false; requestAnimationFrame(() => requestAnimationFrame(() => window.drawn = true))"))
 		p.wait("see "+link+" without other stacks", `() => window.drawn && !/Loading|shop_|blog_|Drain/.test(document.body.innerText)`)

@@ -41,6 +41,7 @@ func testBackups(s *scene, p *page) {
 	p.click("blog_data")
 	p.see("the cluster has no backup target")
 	s.meshctl("volume", "target", "set", s.backups)
+	s.meshctl("volume", "target", "password")
 	s.meshctl("service", "exec", "blog_db", "touch", "/data/first")
 	p.ask("Back up now", "meshctl volume backup --node node1 blog_data")
 	p.confirm("Back up")

@@ -17,8 +17,11 @@
 //	sample exit CODE [DURATION]  exit with this status, at once or after that time
 //
 // $SAMPLE_ERRORS is the percentage of requests, other than those for /healthz, that get status 500.
+// $SAMPLE_NEEDS lists URLs that each request calls, and files that it writes.
+// $SAMPLE_TLS is a file with a certificate and its key, for HTTPS. $SAMPLE_H2C makes it speak only HTTP/2, without TLS.
+// $SAMPLE_WARMUP is the time for which all requests get status 502.
 //
-// Under the names sleep, true and false, it behaves like those programs.
+// Under the names sleep, true and false, it behaves like those programs. As sh, it runs the words after -c as one of its own commands.
 package main
 
 import (
@@ -94,6 +97,8 @@ func run(ctx context.Context, args []string) error {
 		return sleep(ctx, nil)
 	case "exit":
 		return exit(ctx, rest)
+	case "sh":
+		return run(ctx, strings.Fields(args[len(args)-1]))
 	case "true":
 		return nil
 	case "false":

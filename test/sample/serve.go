@@ -3,12 +3,14 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
 	"net"
 	"net/http"
+	"net/http/httputil"
 	"net/netip"
 	"os"
 	"os/signal"
@@ -50,12 +52,23 @@ func serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if file := os.Getenv("SAMPLE_TLS"); file != "" {
+		pair, err := tls.LoadX509KeyPair(file, file)
+		if err != nil {
+			return err
+		}
+		tcp = tls.NewListener(tcp, &tls.Config{Certificates: []tls.Certificate{pair}})
+	}
 	udp, err := net.ListenPacket("udp", ":"+cmp.Or(os.Getenv("UDP_PORT"), "9000"))
 	if err != nil {
 		return err
 	}
 	chats := &chats{ctx: ctx}
-	server := newDrainingServer(tcp, failing(percent, newHandler(chats)))
+	server := newDrainingServer(tcp, warming(failing(percent, needing(strings.Fields(os.Getenv("SAMPLE_NEEDS")), newHandler(chats)))))
+	if os.Getenv("SAMPLE_H2C") != "" {
+		server.server.Protocols = new(http.Protocols)
+		server.server.Protocols.SetUnencryptedHTTP2(true)
+	}
 	log.Printf("sample %s serves on %s/tcp and %s/udp", os.Getenv("VERSION"), tcp.Addr(), udp.LocalAddr())
 	var group errgroup.Group
 	group.Go(server.serve)
@@ -87,6 +100,19 @@ func serve(ctx context.Context) error {
 	return err
 }
 
+// warming responds with status 502 during $SAMPLE_WARMUP, like a front server whose application has yet to start.
+func warming(next http.Handler) http.Handler {
+	wait, _ := time.ParseDuration(os.Getenv("SAMPLE_WARMUP")) // zero if it is not set
+	ready := time.Now().Add(wait)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if time.Now().Before(ready) {
+			http.Error(w, "warming up", http.StatusBadGateway)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 // failing responds to a share of the requests with status 500, at even intervals. Health checks pass.
 func failing(percent uint64, next http.Handler) http.Handler {
 	var sum atomic.Uint64
@@ -94,6 +120,26 @@ func failing(percent uint64, next http.Handler) http.Handler {
 		if r.URL.Path != "/healthz" && sum.Add(percent)%100 < percent {
 			http.Error(w, "failed because of SAMPLE_ERRORS", http.StatusInternalServerError)
 			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// needing first calls URLs and writes files for each request, and responds with status 500 if that fails.
+func needing(needs []string, next http.Handler) http.Handler {
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		for _, need := range needs {
+			var err error
+			if strings.HasPrefix(need, "/") {
+				err = os.WriteFile(need, []byte(r.RemoteAddr), 0o600)
+			} else {
+				_, err = getOnce(r.Context(), client, need+"?"+hostnameOnly)
+			}
+			if err != nil {
+				http.Error(w, err.Error(), http.StatusInternalServerError)
+				return
+			}
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -128,6 +174,10 @@ func newHandler(chats *chats) http.Handler {
 		if sick.Load() {
 			http.Error(w, "sick", http.StatusInternalServerError)
 		}
+	})
+	mux.HandleFunc("/request/", func(w http.ResponseWriter, r *http.Request) {
+		text, _ := httputil.DumpRequest(r, true) // it fails if the client has disconnected
+		fmt.Fprintf(w, "%s\nfrom %s\n", text, parseAddr(r.RemoteAddr).Addr())
 	})
 	mux.HandleFunc("POST /mirror", mirror)
 	mux.HandleFunc("GET /echo", echoStream)

@@ -8,6 +8,8 @@
 package builder
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +28,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/report"
 )
@@ -89,9 +92,13 @@ func (b *Builder) Build(ctx context.Context, image Image, progress io.Writer) (i
 		return "", err
 	}
 	steps := make(chan *buildkit.SolveStatus)
+	shown := steps
+	if b.cli.Err().IsTerminal() {
+		shown = printable(steps)
+	}
 	var showing errgroup.Group
 	showing.Go(func() error {
-		_, err := display.UpdateFrom(context.WithoutCancel(ctx), steps) // Solve blocks unless all steps are read
+		_, err := display.UpdateFrom(context.WithoutCancel(ctx), shown) // Solve blocks unless all steps are read
 		return err
 	})
 	id, err = solve(ctx, request, steps, notes)
@@ -105,6 +112,30 @@ func (b *Builder) Build(ctx context.Context, image Image, progress io.Writer) (i
 		return "", errors.New("the engine has not reported the ID of the image")
 	}
 	return id, nil
+}
+
+// printable passes steps on with their names and output escaped. BuildKit's display would print those of a failed step as they are.
+func printable(steps <-chan *buildkit.SolveStatus) chan *buildkit.SolveStatus {
+	out := make(chan *buildkit.SolveStatus)
+	go func() {
+		defer close(out)
+		var text bytes.Buffer
+		filters := map[string]*terminal.Filter{}
+		for s := range steps {
+			for _, l := range s.Logs {
+				key := fmt.Sprint(l.Vertex, l.Stream)
+				filters[key] = cmp.Or(filters[key], &terminal.Filter{To: &text})
+				_, _ = filters[key].Write(l.Data) // a buffer takes everything
+				l.Data = bytes.Clone(text.Next(text.Len()))
+			}
+			for _, w := range s.Warnings {
+				w.Short = []byte(terminal.Printable(string(w.Short)))
+			}
+			terminal.MakePrintable(s)
+			out <- s
+		}
+	}()
+	return out
 }
 
 // solve builds with BuildKit's own API. It closes steps, and writes to notes what may explain a failure.

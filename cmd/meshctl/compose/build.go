@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/builder"
 	"github.com/meshd/meshd/cmd/meshctl/images"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -39,6 +40,8 @@ type stackBuild struct {
 	skipped       []string // the services that --build would build
 	id            string   // tells its tags from those of other deploys
 	quiet, dryRun bool
+	// refs has the built images with their digests, by name.
+	refs map[string]string
 }
 
 // newStackBuild takes the build sections out of a stack, and gives each of their services an image.
@@ -103,11 +106,11 @@ func (b *stackBuild) run(ctx context.Context, text []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	refs, err := images.Pin(ctx, b.cli, report.PinRequest{Images: built, DryRun: b.dryRun})
+	b.refs, err = images.Pin(ctx, b.cli, report.PinRequest{Images: built, DryRun: b.dryRun})
 	if err != nil {
 		return nil, err
 	}
-	b.stack.pinImages(refs)
+	b.stack.pinImages(b.refs)
 	return b.stack.yaml(false) // it has been escaped
 }
 
@@ -146,7 +149,7 @@ func (b *stackBuild) progress(log io.Writer) io.Writer {
 	if b.quiet {
 		return log
 	}
-	if file, ok := b.cli.Err().File(); ok {
+	if file, ok := terminal.Unfiltered(b.cli.Err()).File(); ok {
 		return file
 	}
 	return b.cli.Err()

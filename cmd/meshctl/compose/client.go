@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
@@ -17,6 +18,8 @@ type stackClient struct {
 	stack    string
 	more     additions
 	warnings io.Writer
+	// refused names the service that the user may not deploy.
+	refused string
 }
 
 // ServiceCreate implements client.APIClient.
@@ -24,7 +27,8 @@ func (c *stackClient) ServiceCreate(ctx context.Context, o client.ServiceCreateO
 	if add := c.more.services[c.local(o.Spec.Name)]; add != nil {
 		add(&o.Spec)
 	}
-	return c.APIClient.ServiceCreate(ctx, o)
+	created, err := c.APIClient.ServiceCreate(ctx, o)
+	return created, c.note(o.Spec.Name, err)
 }
 
 // ServiceUpdate implements client.APIClient.
@@ -32,7 +36,16 @@ func (c *stackClient) ServiceUpdate(ctx context.Context, id string, o client.Ser
 	if add := c.more.services[c.local(o.Spec.Name)]; add != nil {
 		add(&o.Spec)
 	}
-	return c.APIClient.ServiceUpdate(ctx, id, o)
+	updated, err := c.APIClient.ServiceUpdate(ctx, id, o)
+	return updated, c.note(o.Spec.Name, err)
+}
+
+// note records whether an error is the refusal of a service, and returns it.
+func (c *stackClient) note(service string, err error) error {
+	if errdefs.IsPermissionDenied(err) {
+		c.refused = service
+	}
+	return err
 }
 
 // NetworkCreate implements client.APIClient.

@@ -116,6 +116,10 @@ func (s *stackCLI) apply(cmd *cobra.Command, it *stackConfig, build *stackBuild,
 	if err := rollout.RequireHooks(ctx, api, it.anyHooks()); err != nil {
 		return err
 	}
+	prune, _ := cmd.Flags().GetBool("prune")
+	if err := build.checkGrants(ctx, text, prune); err != nil {
+		return err
+	}
 	if text, err = build.run(ctx, text); err != nil {
 		return err
 	}
@@ -123,8 +127,15 @@ func (s *stackCLI) apply(cmd *cobra.Command, it *stackConfig, build *stackBuild,
 		return err
 	}
 	s.in = streams.NewIn(io.NopCloser(bytes.NewReader(text)))
-	s.API = &stackClient{APIClient: api, stack: source.stack, more: it.additions, warnings: s.Err()}
-	return s.deploy(cmd, source.stack, func() error { return source.addLocation(docker()) })
+	sent := &stackClient{APIClient: api, stack: source.stack, more: it.additions, warnings: s.Err()}
+	s.API = sent
+	return s.deploy(cmd, source.stack, func() error {
+		err := source.addLocation(docker())
+		if err != nil { // Docker's command ends at the first refusal. A deploy that passes needs no further request.
+			err = cmp.Or(it.checkGrants(ctx, api, text, report.StackCheck{Refused: sent.refused, Prune: prune}), err)
+		}
+		return err
+	})
 }
 
 // print writes the stack as `docker stack config` does, but so that a deploy of the output gives the same stack.

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
+	"github.com/meshd/meshd/cmd/meshctl/projects"
 )
 
 // ErrNoFile means that no Compose file was named or found.
@@ -61,6 +62,30 @@ func (o *Options) Load(ctx context.Context, services ...string) (*types.Project,
 		return nil, err
 	}
 	return o.source.resolveFiles(p)
+}
+
+// Written is like Load, but returns nil if the project has no file. As in Compose, -p alone does not mean the file of the working directory.
+func (o *Options) Written(ctx context.Context, services ...string) (*types.Project, error) {
+	if o.ProjectName != "" && len(o.Files) == 0 {
+		return nil, nil
+	}
+	p, err := o.Load(ctx, services...)
+	if errors.Is(err, ErrNoFile) {
+		return nil, nil
+	}
+	return p, err
+}
+
+// Declared returns what the project declares for the named services or for all, or nil if it has no file.
+func (o *Options) Declared(ctx context.Context, names []string) (*projects.File, error) {
+	p, err := o.Written(ctx, names...)
+	if p != nil {
+		p, err = p.WithSelectedServices(names, types.IgnoreDependencies)
+	}
+	if p == nil || err != nil {
+		return nil, err
+	}
+	return &projects.File{Services: p.ServiceNames(), Disabled: p.DisabledServiceNames(), Volumes: translate.OwnVolumes(p)}, nil
 }
 
 // load is like Load, but does not read env_file and label_file.

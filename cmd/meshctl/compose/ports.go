@@ -145,7 +145,7 @@ func restrictPort(service map[string]any, port int, lists map[int]string) error 
 	case slices.ContainsFunc(strings.Split(list, ","), func(addr string) bool { return publish.Disjoint(addr, written) }):
 		return fmt.Errorf("the address %s contradicts %s in the label %s; keep one of them", list, written, label.Publish)
 	case port != 0:
-	case slices.Contains(slices.Collect(maps.Values(lists)), ""), hasRoute(mapAt(service, "deploy", "labels")):
+	case slices.Contains(slices.Collect(maps.Values(lists)), ""), HasRoute(mapAt(service, "deploy", "labels")):
 		return errNeedsNumber
 	default:
 		key = label.Publish
@@ -157,8 +157,8 @@ func restrictPort(service map[string]any, port int, lists map[int]string) error 
 	return nil
 }
 
-// hasRoute reports whether the labels of a service configure the HTTP proxy.
-func hasRoute[V any](labels map[string]V) bool {
+// HasRoute reports whether the labels of a service configure the HTTP proxy.
+func HasRoute[V any](labels map[string]V) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(labels)), func(key string) bool {
 		return strings.HasPrefix(key, label.HTTP+".") || strings.HasPrefix(key, "traefik.http.routers.")
 	})

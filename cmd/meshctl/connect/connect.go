@@ -1,4 +1,4 @@
-// Package connect selects the meshd that meshctl talks to, and connects to it on this machine or through ssh.
+// Package connect selects the meshd that meshctl talks to, and connects to it on this machine, through ssh or through a proxy.
 //
 // This package is internal to meshd. Other modules should not import it.
 package connect
@@ -47,6 +47,9 @@ func Select(opts *flags.ClientOptions, local bool) command.CLIOption {
 			}
 		}
 		dial, err := dialOptions(hostOf(cli, name))
+		if err == nil && dial == nil {
+			dial, err = proxyOptions(cli, name)
+		}
 		if err != nil {
 			return "", err
 		}

@@ -9,13 +9,16 @@ import (
 	"time"
 
 	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/compose/convert"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/policies"
 	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -90,7 +93,7 @@ func Wait(cmd *cobra.Command, dockerCLI command.Cli, timeout time.Duration, chan
 	}
 	began := time.Now()
 	err := rollout.Waiter{
-		API: dockerCLI.Client(), Timeout: timeout,
+		API: dockerCLI.Client(), Timeout: timeout, History: historyOf(cmd, dockerCLI.Client(), changes),
 		Progress: func(line string) { fmt.Fprintln(out, terminal.Printable(line)) },
 		Warn:     func(line string) { fmt.Fprintln(dockerCLI.Err(), "Warning: "+terminal.Printable(line)) },
 		Refused: func(ctx context.Context, task string) string {
@@ -109,6 +112,18 @@ func Wait(cmd *cobra.Command, dockerCLI command.Cli, timeout time.Duration, chan
 		ids, labelled = append(ids, c.ID), labelled || c.Stored != nil && label.OfPolicy(c.Stored.Spec.Labels) != nil
 	}
 	return w.AfterDeploy(cmd.Context(), ids, labelled)
+}
+
+// historyOf returns a function for rollout.Waiter.History, or nil if a command deploys no stack.
+func historyOf(cmd *cobra.Command, api client.APIClient, changes []rollout.Change) func(context.Context) ([]report.Deploy, error) {
+	if cmd.Name() != "deploy" && cmd.Parent().Name() != "stack" || len(changes) == 0 || changes[0].Stored == nil {
+		return nil
+	}
+	path, daemon := report.StacksPath+changes[0].Stored.Spec.Labels[convert.LabelNamespace]+"/history", meshapi.New(api)
+	return func(ctx context.Context) (all []report.Deploy, err error) {
+		err = daemon.Get(ctx, path, nil, &all)
+		return all, err
+	}
 }
 
 // isSet reports whether a command has a boolean flag with the value true.

@@ -34,7 +34,8 @@ Grants outlast "stack rm". Taking one back does not change the services that use
 	}
 	flags := cmd.Flags()
 	flags.StringSliceVar(&req.Hosts, "host", nil, "Host `name` for routes, such as shop.example.com or '*.example.com'")
-	flags.StringSliceVar(&req.Ports, "port", nil, "Published `port`, such as 8080 or 5000-5010/udp, or auto for those that meshd chooses")
+	flags.StringSliceVar(&req.Ports, "port", nil,
+		"Published `port`, such as 8080 or 5000-5010/udp, or auto for those that meshd chooses; with 127.0.0.1: before it, only on loopback")
 	flags.StringSliceVar(&req.Networks, "network", nil, "Shared `network`")
 	flags.StringArrayVar(&req.Paths, "path", nil, "Exact `path` of the nodes for bind mounts; append :ro to allow only reading")
 	flags.StringSliceVar(&req.Images, "image", nil, "Private or local `repository`, or a prefix such as 'registry.example.com/shop/*'; '*' also allows local base images in builds")

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -8,8 +9,8 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Readdress replaces the address of a running node with another one in the lab's subnet, like a
-// new DHCP lease.
+// Readdress replaces the address of a node with another one in the lab's subnet, like a new DHCP
+// lease. The node may be stopped, and keeps the address at its next start.
 func (l *Lab) Readdress(node string, addr netip.Addr) error {
 	r, err := readRecord(l.name)
 	if err != nil {
@@ -22,12 +23,16 @@ func (l *Lab) Readdress(node string, addr netip.Addr) error {
 	if !r.Subnet.Contains(addr) {
 		return fmt.Errorf("address %s is not in the lab's subnet %s", addr, r.Subnet)
 	}
+	if err := updateNode(l.name, node, func(n *nodeRecord) { n.Address = addr }); err != nil || !n.Init.alive() {
+		return err
+	}
+	device := cmp.Or(n.Device, defaultDevice)
 	h, err := handleIn(l.name, node)
 	if err != nil {
 		return err
 	}
 	defer h.Close()
-	link, err := h.LinkByName("eth0")
+	link, err := h.LinkByName(device)
 	if err != nil {
 		return err
 	}
@@ -35,11 +40,11 @@ func (l *Lab) Readdress(node string, addr netip.Addr) error {
 	if err := h.AddrDel(link, &netlink.Addr{IPNet: old}); err != nil {
 		return fmt.Errorf("remove %s from %s: %w", old, node, err)
 	}
-	if err := configure(h, "eth0", []netip.Prefix{netip.PrefixFrom(addr, r.Subnet.Bits())}); err != nil {
+	if err := configure(h, device, []netip.Prefix{netip.PrefixFrom(addr, r.Subnet.Bits())}); err != nil {
 		return err
 	}
 	if err := h.RouteReplace(&netlink.Route{Dst: defaultRoute(addr), Gw: host(r.Subnet, hubHost).AsSlice()}); err != nil {
 		return fmt.Errorf("default route of %s: %w", node, err)
 	}
-	return updateNode(l.name, node, func(n *nodeRecord) { n.Address = addr })
+	return nil
 }

@@ -29,7 +29,7 @@ func (l *Lab) startDaemons(ctx context.Context, r record, n nodeRecord) error {
 	if err != nil {
 		return err
 	}
-	engine, err := engineCommand(r, n.Name)
+	engine, err := engineCommand(r, n)
 	if err != nil {
 		return err
 	}
@@ -128,8 +128,8 @@ func containerdCommand(lab, node string) ([]string, error) {
 // engineCommand returns the command for the engine. By default, the engine has no bridge and no
 // packet filter, because meshd manages the containers' networks. live-restore is enabled as on
 // real nodes. The machine's own daemon.json is not used.
-func engineCommand(r record, node string) ([]string, error) {
-	lab := r.Name
+func engineCommand(r record, n nodeRecord) ([]string, error) {
+	lab, node := r.Name, n.Name
 	dockerd, err := exec.LookPath("dockerd")
 	if err != nil {
 		return nil, fmt.Errorf("no Docker Engine on this machine (make setup installs it): %w", err)
@@ -137,7 +137,11 @@ func engineCommand(r record, node string) ([]string, error) {
 	config := filepath.Join(runDir(lab, node), "docker.json")
 	// Engine 29 starts containers in a time namespace, which runc of Debian 12 does not support.
 	// Earlier engines ignore the feature.
-	if err := os.WriteFile(config, []byte(`{"features": {"time-namespaces": false}}`+"\n"), 0o644); err != nil {
+	features := `"time-namespaces": false`
+	if n.ContainerdStore != nil {
+		features += fmt.Sprintf(`, "containerd-snapshotter": %t`, *n.ContainerdStore)
+	}
+	if err := os.WriteFile(config, []byte(`{"features": {`+features+"}}\n"), 0o644); err != nil {
 		return nil, err
 	}
 	command := []string{

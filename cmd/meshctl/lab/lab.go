@@ -190,12 +190,7 @@ func (l *Lab) createRecord(o Options) (record, error) {
 		r.Subnet6 = subnet6(subnet)
 	}
 	for i := 1; i <= o.Nodes; i++ {
-		addrs := r.addresses(i)
-		n := nodeRecord{Name: nodeName(i), Address: addrs[0].Addr(), Manager: i <= o.Managers}
-		if last := addrs[len(addrs)-1].Addr(); last.Is6() {
-			n.Address6 = last
-		}
-		r.Nodes = append(r.Nodes, n)
+		r.addNode(i <= o.Managers)
 	}
 	return r, writeRecord(r)
 }

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -12,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const bridgeName = "br0"
+const bridgeName, defaultDevice = "br0", "eth0"
 
 // takenPrefixes returns the prefixes of the machine's addresses and routes.
 func takenPrefixes() ([]netip.Prefix, error) {
@@ -119,10 +120,14 @@ func hubSettings(lab string) error {
 // connectMachine creates a machine's namespace and connects it to the hub.
 func connectMachine(r record, node string) error {
 	number := r.number(node)
+	device, addrs := defaultDevice, r.addresses(number)
+	if n, err := r.node(node); err == nil { // the client is no node
+		device, addrs[0] = cmp.Or(n.Device, device), netip.PrefixFrom(n.Address, addrs[0].Bits())
+	}
 	if err := addNetns(netnsName(r.Name, node)); err != nil {
 		return err
 	}
-	if err := addLink(r.Name, node, host(r.Subnet, number)); err != nil {
+	if err := addLink(r.Name, node, device, host(r.Subnet, number)); err != nil {
 		return fmt.Errorf("connect %s to the hub: %w", node, err)
 	}
 	h, err := handleIn(r.Name, node)
@@ -133,7 +138,7 @@ func connectMachine(r record, node string) error {
 	if err := configure(h, "lo", nil); err != nil {
 		return err
 	}
-	if err := configure(h, "eth0", r.addresses(number)); err != nil {
+	if err := configure(h, device, addrs); err != nil {
 		return err
 	}
 	for _, gateway := range r.addresses(hubHost) {
@@ -144,7 +149,7 @@ func connectMachine(r record, node string) error {
 	return nil
 }
 
-func addLink(lab, node string, addr netip.Addr) error {
+func addLink(lab, node, device string, addr netip.Addr) error {
 	h, err := handleIn(lab, hub)
 	if err != nil {
 		return err
@@ -168,7 +173,7 @@ func addLink(lab, node string, addr netip.Addr) error {
 	}
 	link := &netlink.Veth{
 		LinkAttrs:        netlink.LinkAttrs{Name: node, MasterIndex: bridge.Attrs().Index},
-		PeerName:         "eth0",
+		PeerName:         device,
 		PeerHardwareAddr: hardwareAddr(addr),
 		PeerNamespace:    netlink.NsFd(int(ns)),
 	}

@@ -49,6 +49,10 @@ type nodeRecord struct {
 	Init     process    `json:"init"` // zero if the node is not running
 	// Meshd is the path of the daemon if it differs from record.Meshd.
 	Meshd string `json:"meshd,omitempty"`
+	// Device is the name of the network interface if it is not defaultDevice.
+	Device string `json:"device,omitempty"`
+	// ContainerdStore says whether the engine uses containerd's image store. If it is nil, the engine decides.
+	ContainerdStore *bool `json:"containerdStore,omitempty"`
 }
 
 // addresses returns the addresses of the machine with the given number, starting with
@@ -62,6 +66,16 @@ func (r record) addresses(number int) []netip.Prefix {
 		out = append(out, netip.PrefixFrom(host(r.Subnet6, number), r.Subnet6.Bits()))
 	}
 	return out
+}
+
+func (r *record) addNode(manager bool) {
+	number := len(r.Nodes) + 1
+	addrs := r.addresses(number)
+	n := nodeRecord{Name: nodeName(number), Address: addrs[0].Addr(), Manager: manager}
+	if last := addrs[len(addrs)-1].Addr(); last.Is6() {
+		n.Address6 = last
+	}
+	r.Nodes = append(r.Nodes, n)
 }
 
 // number returns the number of a machine, from which its addresses are derived.

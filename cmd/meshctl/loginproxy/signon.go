@@ -1,7 +1,6 @@
 package loginproxy
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -56,7 +55,8 @@ func (s *Server) finishSignOn(w http.ResponseWriter, r *http.Request, query stri
 	}
 	s.setCookie(w, r, signOnCookie, "")
 	if got.Has("error") {
-		return fault.New(http.StatusForbidden, "the issuer has refused the login: %.200s", cmp.Or(got.Get("error_description"), got.Get("error")))
+		reason := strings.TrimSuffix(got.Get("error")+": "+got.Get("error_description"), ": ")
+		return fault.New(http.StatusForbidden, "the issuer has refused the login: %.600s", reason)
 	}
 	var out report.LoggedIn
 	login := report.Login{Issuer: started.Get("iss"), Code: got.Get("code"), Verifier: started.Get("verifier"), RedirectURL: s.pageURL(r)}

@@ -42,8 +42,7 @@ func RunningTask(ctx context.Context, api tasks, ref string) (swarm.Task, error)
 			return swarm.Task{}, err
 		}
 		running := slices.DeleteFunc(found.Items, func(t swarm.Task) bool {
-			return try.slot != 0 && t.Slot != try.slot || t.Status.State != swarm.TaskStateRunning ||
-				t.Status.ContainerStatus == nil || t.Status.ContainerStatus.ContainerID == ""
+			return try.slot != 0 && t.Slot != try.slot || !HasProcess(t)
 		})
 		if len(running) > 0 {
 			return preferLocal(ctx, api, running), nil
@@ -53,6 +52,12 @@ func RunningTask(ctx context.Context, api tasks, ref string) (swarm.Task, error)
 		}
 	}
 	return swarm.Task{}, fmt.Errorf("no running task or service %s: meshctl service ps shows the reason", ref)
+}
+
+// HasProcess reports whether the container of a task runs. It need not be healthy yet.
+func HasProcess(t swarm.Task) bool {
+	c := t.Status.ContainerStatus
+	return c != nil && c.ContainerID != "" && (t.Status.State == swarm.TaskStateRunning || t.Status.State == swarm.TaskStateStarting)
 }
 
 // AwakeTask is like RunningTask, but first wakes the service if it sleeps. The service stays awake until ctx ends.
@@ -78,13 +83,16 @@ func cutSlot(ref string) (service string, slot int, ok bool) {
 	return ref[:i], slot, err == nil && slot > 0
 }
 
-// preferLocal returns the task on the connected node, or the one in the lowest slot.
+// preferLocal returns the task on the connected node, or the one in the lowest slot. Tasks that are not healthy yet come last.
 func preferLocal(ctx context.Context, api tasks, running []swarm.Task) swarm.Task {
 	self := ""
 	if info, err := api.Info(ctx, client.InfoOptions{}); err == nil {
 		self = info.Info.Swarm.NodeID
 	}
 	distance := func(t swarm.Task) int {
+		if t.Status.State != swarm.TaskStateRunning {
+			return 2
+		}
 		if t.NodeID == self {
 			return 0
 		}

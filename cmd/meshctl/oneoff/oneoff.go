@@ -63,7 +63,11 @@ func (s *session) run(interrupt context.Context, service string) error {
 	if err != nil {
 		return err
 	}
-	stream, err := s.api.Send(ctx, http.MethodPost, "/mesh/services/"+service+"/run", nil, bytes.NewReader(body))
+	path := "/mesh/services/" + service + "/run"
+	if s.req.Template != nil {
+		path += "-template"
+	}
+	stream, err := s.api.Send(ctx, http.MethodPost, path, nil, bytes.NewReader(body))
 	if err != nil {
 		return meshapi.Explain(err)
 	}

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 
-	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
@@ -20,6 +20,10 @@ type DownOptions struct {
 	Volumes, RemoveOrphans bool
 	// File is nil if only the name of the project is known. Everything with the label of the stack then belongs to it.
 	File *File
+	// Only limits the removal to these services, unless it is empty.
+	Only []string
+	// Grace replaces the grace periods, in seconds, unless it is nil.
+	Grace *int
 }
 
 // File is what the files of a project declare.
@@ -37,6 +41,9 @@ func (s Stack) Down(ctx context.Context, o DownOptions) error {
 		return err
 	}
 	leaving := slices.DeleteFunc(slices.Clone(all), func(service swarm.Service) bool {
+		if len(o.Only) > 0 {
+			return !slices.Contains(o.Only, s.short(service))
+		}
 		why := o.keeps(s.short(service), service.Spec.Mode)
 		if why != "" {
 			fmt.Fprintf(s.CLI.Err(), "Keeping service %s: %s\n", service.Spec.Name, why)
@@ -44,10 +51,16 @@ func (s Stack) Down(ctx context.Context, o DownOptions) error {
 		return why != ""
 	})
 	if o.Volumes {
-		if _, _, err := s.ownVolumes(ctx, o.File, leaving); errdefs.IsPermissionDenied(err) {
-			return errors.New("nothing was removed, because only admins can remove volumes; leave out --volumes")
-		} else if err != nil {
+		if _, _, err := s.ownVolumes(ctx, o.File, leaving); err != nil {
 			return fmt.Errorf("nothing was removed: %w", err)
+		}
+	}
+	if !o.Volumes {
+		s.warnOfHostnames(leaving)
+	}
+	if o.Grace != nil {
+		if err := s.StopWithin(ctx, leaving, o.Grace); err != nil {
+			return fmt.Errorf("--timeout: %w", err)
 		}
 	}
 	if err := s.AwaitRemoval(ctx, func() error { return s.remove(ctx, leaving, len(leaving) == len(all)) }); err != nil || !o.Volumes {
@@ -62,6 +75,19 @@ func (s Stack) Down(ctx context.Context, o DownOptions) error {
 		err = errors.Join(err, volumes.RemoveOn(ctx, s.CLI, v.NodeID, v.Name, true))
 	}
 	return err
+}
+
+// inheritedHostname matches the host name that a replica has from a container of Compose or of an earlier meshd.
+var inheritedHostname = regexp.MustCompile(`\b[0-9a-f]{12}\b`)
+
+// warnOfHostnames names the host names that may end with their services, although data may be filed under them.
+func (s Stack) warnOfHostnames(leaving []swarm.Service) {
+	for _, o := range leaving {
+		if c := o.Spec.TaskTemplate.ContainerSpec; len(c.Mounts) > 0 && inheritedHostname.MatchString(c.Hostname) {
+			fmt.Fprintf(s.CLI.Err(), "Note: %s may get a new host name. If it files data under that name, as RabbitMQ does, add \"hostname: %s\"\n",
+				s.short(o), inheritedHostname.FindString(c.Hostname))
+		}
+	}
 }
 
 // keeps returns why a service stays, or "".

@@ -1,4 +1,4 @@
-// Package projects shows and removes the stack of a Compose project, in Compose's terms.
+// Package projects shows, stops, starts and removes the stack of a Compose project, in Compose's terms.
 //
 // This package is internal to meshd. Other modules should not import it.
 package projects
@@ -13,6 +13,8 @@ import (
 	"github.com/docker/cli/cli/compose/convert"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // Stack is the stack of a project. It need not be deployed.
@@ -44,3 +46,19 @@ func (s Stack) Services(ctx context.Context, names ...string) ([]swarm.Service, 
 	slices.SortFunc(all.Items, func(a, b swarm.Service) int { return strings.Compare(a.Spec.Name, b.Spec.Name) })
 	return slices.DeleteFunc(all.Items, func(o swarm.Service) bool { return len(names) > 0 && !slices.Contains(names, s.short(o)) }), nil
 }
+
+// replicas returns the present and former tasks of the stack by the ID of their service, without hooks and one-off commands.
+func (s Stack) replicas(ctx context.Context) (map[string][]swarm.Task, error) {
+	all, err := s.CLI.Client().TaskList(ctx, client.TaskListOptions{Filters: s.filter()})
+	tasks := map[string][]swarm.Task{}
+	for _, t := range all.Items {
+		if isReplica(t) {
+			tasks[t.ServiceID] = append(tasks[t.ServiceID], t)
+		}
+	}
+	return tasks, err
+}
+
+func isReplica(t swarm.Task) bool { return t.Labels[label.OneOff]+t.Labels[label.PreStart] == "" }
+
+func live(t swarm.Task) bool { return !ended(t) }

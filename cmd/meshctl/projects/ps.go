@@ -15,31 +15,30 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // ListOptions are the flags of "compose ps".
 type ListOptions struct {
 	All, Quiet, Services bool
 	Format               string
+	// Status limits the list to these states, and implies All.
+	Status []string
 }
 
 // row is a task. Its fields and states have the names that Compose uses for a container.
 type row struct {
 	terminal.NoHeader
-	ID, Name, Image, Project, Service, Node, State, Status, Ports string
-	ExitCode                                                      int
+	ID, Name, Image, Project, Service, Node, State, Health, Status, Ports string
+	ExitCode                                                              int
 }
 
 // List prints the tasks of services.
-func (s Stack) List(ctx context.Context, names []string, o ListOptions) error {
-	services, err := s.Services(ctx, names...)
-	if err != nil {
-		return err
-	}
+func (s Stack) List(ctx context.Context, services []swarm.Service, o ListOptions) error {
 	tasks, err := s.CLI.Client().TaskList(ctx, client.TaskListOptions{Filters: s.filter()})
 	if err != nil {
 		return err
@@ -53,7 +52,7 @@ func (s Stack) List(ctx context.Context, names []string, o ListOptions) error {
 				continue
 			}
 			r := s.rowOf(service, t)
-			if !o.All && (r.State == "exited" || r.State == "removing" || t.Labels[label.OneOff] != "") {
+			if !o.shows(r, t) || replaced(t, tasks.Items) {
 				continue
 			}
 			r.Node, _ = nodes.Resolve(ctx, swarm.Node{}, t.NodeID) // it falls back to the ID
@@ -68,16 +67,47 @@ func (s Stack) List(ctx context.Context, names []string, o ListOptions) error {
 		o.Format = "{{.ID}}"
 	}
 	header := formatter.SubHeaderContext{}
-	for name := range strings.FieldsSeq("ID Name Image Project Service Node State Status Ports ExitCode") {
+	for name := range strings.FieldsSeq("ID Name Image Project Service Node State Health Status Ports ExitCode") {
 		header[name] = strings.ToUpper(name)
 	}
 	return terminal.WriteRows(s.CLI.Out(), o.Format, "table {{.Name}}\t{{.Image}}\t{{.Service}}\t{{.Node}}\t{{.Status}}\t{{.Ports}}", header, rows)
+}
+
+func (o ListOptions) shows(r *row, t swarm.Task) bool {
+	if len(o.Status) > 0 {
+		return slices.Contains(o.Status, r.State)
+	}
+	return o.All || r.State != "exited" && r.State != "removing" && t.Labels[label.OneOff] == ""
+}
+
+// replaced reports whether a task of a project has ended and has a successor. Compose has one container for both.
+func replaced(t swarm.Task, all []swarm.Task) bool {
+	return ended(t) && label.InProject(t.Spec.ContainerSpec) && slices.ContainsFunc(all, func(o swarm.Task) bool {
+		return o.ServiceID == t.ServiceID && replica(o) == replica(t) && (o.CreatedAt.After(t.CreatedAt) || !ended(o))
+	})
+}
+
+// health returns the state of the health check of a running container, and its text in the status. A check that only the image declares
+// shows until it has passed.
+func health(t swarm.Task) (state, text string) {
+	switch check := t.Spec.ContainerSpec.Healthcheck; {
+	case reasons.TaskFromText(t.Status).Has(reasons.NeverHealthy):
+		return "unhealthy", " (unhealthy)"
+	case t.Status.State == swarm.TaskStateStarting:
+		return "starting", " (health: starting)"
+	case check != nil && !slices.Equal(check.Test, []string{"NONE"}):
+		return "healthy", " (healthy)"
+	}
+	return "", ""
 }
 
 func (s Stack) rowOf(service swarm.Service, t swarm.Task) *row {
 	r := &row{ID: t.ID, Name: service.Spec.Name + "." + replica(t), Project: s.Name, Service: s.short(service)}
 	if c := t.Spec.ContainerSpec; c != nil {
 		r.Image, _, _ = strings.Cut(c.Image, "@")
+		if label.InProject(c) && isReplica(t) {
+			r.Name = label.ContainerNameOf(c.Labels, s.Name, t.Slot)
+		}
 	}
 	if c := t.Status.ContainerStatus; c != nil {
 		r.ExitCode = c.ExitCode
@@ -91,17 +121,22 @@ func (s Stack) rowOf(service swarm.Service, t swarm.Task) *row {
 		r.State, r.Status = "exited", fmt.Sprintf("Exited (%d) %s ago", r.ExitCode, age)
 	case t.DesiredState == swarm.TaskStateShutdown || t.DesiredState == swarm.TaskStateRemove:
 		r.State, r.Status = "removing", "Stopping"
-	case t.Status.State == swarm.TaskStateRunning:
-		r.State, r.Status = "running", "Up "+age
+	case t.Status.State == swarm.TaskStateRunning, meshapi.HasProcess(t):
+		r.Health, r.Status = health(t)
+		r.State, r.Status = "running", "Up "+age+r.Status
 	case t.Status.Message == report.Sleeping:
 		r.State, r.Status = report.Sleeping, "Sleeping"
 	default:
 		r.State, r.Status = "created", "Starting"
 	}
-	if tasklife.Problem(t.Status) != "" && (r.ExitCode <= 0 || neverRan) {
+	if t.Status.Err != "" && !reasons.TaskFromText(t.Status).Has(reasons.Harmless|reasons.NeverHealthy) && (r.ExitCode <= 0 || neverRan) {
 		r.Status += ": " + t.Status.Err
 	}
-	if (r.State == "running" || r.State == report.Sleeping) && t.Labels[label.OneOff]+t.Labels[label.PreStart] == "" {
+	if (r.State == "running" || r.State == report.Sleeping) && isReplica(t) {
+		for _, p := range t.Status.PortStatus.Ports { // those in mode host are shown alike
+			p.PublishMode = swarm.PortConfigPublishModeIngress
+			service.Endpoint.Ports = append(slices.Clip(service.Endpoint.Ports), p)
+		}
 		r.Ports = dockercmd.Ports(service)
 	}
 	return r

@@ -2,5 +2,6 @@
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// Waiter polls the API. The pure function decide turns each observation of a service into a verdict. Neither changes the cluster.
+// Waiter polls the API. Package result turns each observation of a service into a verdict. A stack
+// has succeeded only when the leader has stored that.
 package rollout

@@ -12,6 +12,8 @@ import (
 	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Limits of the log in a report.
@@ -22,21 +24,30 @@ const (
 	logTimeout   = 10 * time.Second
 )
 
+// UnhealthyError is the error for a service whose task runs on without being healthy.
+type UnhealthyError struct {
+	error
+	Service string
+}
+
 // report returns the error for a service, with the end of the log if its task had a container.
 func (w Waiter) report(ctx context.Context, s *watch, reason string) error {
 	text := fmt.Sprintf("service %s: %s", s.Name, reason)
-	if s.task == nil || orZero(s.task.Status.ContainerStatus).ContainerID == "" {
+	if s.Task == nil || s.Task.Status.ContainerStatus == nil || s.Task.Status.ContainerStatus.ContainerID == "" {
 		return errors.New(text)
 	}
-	log, err := w.log(ctx, *s.task)
+	log, err := w.log(ctx, *s.Task)
 	if log != "" {
-		text += fmt.Sprintf("\nLast lines of the log of task %s:%s", s.task.ID, quote(log))
+		text += fmt.Sprintf("\nLast lines of the log of task %s:%s", s.Task.ID, quote(log))
 	}
 	if err != nil {
-		text += fmt.Sprintf("\nCannot read the log of task %s: %v", s.task.ID, err)
+		text += fmt.Sprintf("\nCannot read the log of task %s: %v", s.Task.ID, err)
 	}
 	if w.Refused != nil {
-		text += w.Refused(ctx, s.task.ID)
+		text += w.Refused(ctx, s.Task.ID)
+	}
+	if reasons.TaskFromText(s.Task.Status).Has(reasons.NeverHealthy) {
+		return UnhealthyError{errors.New(text), s.Name}
 	}
 	return errors.New(text)
 }
@@ -50,7 +61,7 @@ func (w Waiter) log(ctx context.Context, t swarm.Task) (string, error) {
 	}
 	defer stream.Close()
 	var log strings.Builder
-	if in := io.LimitReader(stream, logBytes); orZero(t.Spec.ContainerSpec).TTY {
+	if in := io.LimitReader(stream, logBytes); t.Spec.ContainerSpec != nil && t.Spec.ContainerSpec.TTY {
 		_, err = io.Copy(&log, in)
 	} else {
 		_, err = stdcopy.StdCopy(&log, &log, in)

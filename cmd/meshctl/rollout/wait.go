@@ -13,11 +13,11 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/deploy/result"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 const (
@@ -46,17 +46,20 @@ type Waiter struct {
 	Progress, Warn func(string)
 	// Refused returns what the report about a task adds about network policy. It may be nil.
 	Refused func(ctx context.Context, task string) string
+	// History returns the deploys of the stack that the command has deployed. It is nil for other commands.
+	History func(context.Context) ([]report.Deploy, error)
 }
+
+// Change is a request that the cluster has accepted.
+type Change = result.Change
 
 // watch is the wait for one service.
 type watch struct {
-	state
-	verdict
+	*result.Watch
 	answered  time.Time
 	printed   string
 	printedAt time.Time
-	warned    map[string]bool // by node, unmounted.Started and services.FailedRequests
-	err       error           // the report of the failure
+	err       error // the report of the failure
 }
 
 // Wait returns nil when all services run as requested at the same time, or have completed. Otherwise its error has the reason for each
@@ -64,26 +67,27 @@ type watch struct {
 func (w Waiter) Wait(ctx context.Context, changes []Change) error {
 	var watches []*watch
 	for _, c := range changes {
-		watches = append(watches, &watch{
-			state: state{Change: c, patient: w.Timeout > 0}, verdict: verdict{text: "the manager has not responded"},
-			answered: time.Now(), warned: map[string]bool{},
-		})
+		s := &watch{Watch: result.NewWatch(c, w.Timeout > 0), answered: time.Now()}
+		s.Text, watches = "the manager has not responded", append(watches, s)
 	}
 	slices.SortFunc(watches, func(a, b *watch) int { return strings.Compare(a.Name, b.Name) })
 	w.follow(ctx, watches)
+	if err := w.awaitStored(ctx, watches); err != nil {
+		return err
+	}
 	var errs []error
 	for _, s := range watches {
 		switch {
-		case s.outcome == succeeded:
-			w.Progress(fmt.Sprintf("Service %s converged: %s", s.Name, s.text))
+		case s.Outcome == result.Succeeded:
+			w.Progress(fmt.Sprintf("Service %s converged: %s", s.Name, s.Text))
 		case s.err != nil:
 			errs = append(errs, s.err)
-		case s.outcome == failed:
-			errs = append(errs, w.report(ctx, s, s.text))
+		case s.Outcome == result.Failed:
+			errs = append(errs, w.report(ctx, s, s.Text))
 		case ctx.Err() != nil:
-			errs = append(errs, fmt.Errorf("service %s: interrupted, the change continues in the background: %s", s.Name, s.text))
+			errs = append(errs, fmt.Errorf("service %s: interrupted, the change continues in the background: %s", s.Name, s.Text))
 		default:
-			errs = append(errs, w.report(ctx, s, fmt.Sprintf("timed out after %s: %s", w.Timeout, s.text)))
+			errs = append(errs, w.report(ctx, s, fmt.Sprintf("timed out after %s: %s", w.Timeout, s.Text)))
 		}
 	}
 	return errors.Join(errs...)
@@ -100,14 +104,14 @@ func (w Waiter) follow(ctx context.Context, watches []*watch) {
 	for limited.Err() == nil {
 		began := time.Now()
 		w.round(limited, watches)
-		if !slices.ContainsFunc(watches, func(s *watch) bool { return s.outcome == undecided }) {
+		if !slices.ContainsFunc(watches, func(s *watch) bool { return s.Outcome == result.Undecided }) {
 			return
 		}
 		pause := min(max(poll, time.Since(began)), 20*poll) // a large stack must not keep the manager busy
 		for _, s := range watches {
-			if s.outcome == failed && s.err == nil { // the log may be gone when the others have finished
-				w.Progress(s.Name + ": " + s.text)
-				s.err = w.report(ctx, s, s.text)
+			if s.Outcome == result.Failed && s.err == nil { // the log may be gone when the others have finished
+				w.Progress(s.Name + ": " + s.Text)
+				s.err = w.report(ctx, s, s.Text)
 			}
 		}
 		tick.Sleep(limited, pause)
@@ -119,8 +123,12 @@ func (w Waiter) round(ctx context.Context, watches []*watch) {
 	requests, cancel := context.WithTimeout(ctx, outageLimit)
 	defer cancel()
 	nodes, nodesErr := w.nodes(requests)
+	var all []*result.Watch
 	for _, s := range watches {
-		if s.outcome == failed {
+		all = append(all, s.Watch)
+	}
+	for _, s := range watches {
+		if s.Outcome == result.Failed {
 			continue
 		}
 		o, err := w.observe(requests, s.ID)
@@ -128,29 +136,29 @@ func (w Waiter) round(ctx context.Context, watches []*watch) {
 		case ctx.Err() != nil:
 			return
 		case errdefs.IsNotFound(err):
-			s.verdict = verdict{outcome: failed, text: "the service was removed"}
+			s.Verdict = result.Verdict{Outcome: result.Failed, Text: "the service was removed"}
 		case nodesErr != nil:
-			s.unanswered(nodesErr)
+			w.unanswered(s, nodesErr)
 		case err != nil:
-			s.unanswered(err)
+			w.unanswered(s, err)
 		default:
-			o.nodes, s.answered = nodes, o.now
-			o.othersStart = slices.ContainsFunc(watches, func(other *watch) bool { return other != s && other.starts })
-			o.awaited = o.awaitedAmong(watches)
-			s.state, s.verdict = decide(s.state, o)
-			w.warn(s, o)
+			o.Nodes, s.answered = nodes, o.Now
+			s.Observe(o, all)
+			for _, warning := range s.Warnings(o) {
+				w.Warn(warning)
+			}
 		}
-		if s.outcome == undecided && s.text != s.printed && time.Since(s.printedAt) >= printEvery {
-			s.printed, s.printedAt = s.text, time.Now()
-			w.Progress(s.Name + ": " + s.text)
+		if s.Outcome == result.Undecided && s.Text != s.printed && time.Since(s.printedAt) >= printEvery {
+			s.printed, s.printedAt = s.Text, time.Now()
+			w.Progress(s.Name + ": " + s.Text)
 		}
 	}
 }
 
-func (s *watch) unanswered(err error) {
-	s.verdict = verdict{text: "the result is unknown: " + err.Error(), starts: s.starts}
-	if !s.patient && time.Since(s.answered) >= outageLimit {
-		s.outcome, s.starts = failed, false
+func (w Waiter) unanswered(s *watch, err error) {
+	s.Outcome, s.Text, s.Task = result.Undecided, "the result is unknown: "+err.Error(), nil
+	if w.Timeout == 0 && time.Since(s.answered) >= outageLimit {
+		s.Verdict = result.Verdict{Outcome: result.Failed, Text: s.Text}
 	}
 }
 
@@ -165,42 +173,24 @@ func (w Waiter) nodes(ctx context.Context) (map[string]*store.Node, error) {
 
 // observe reads a service and its tasks. It reads the current tasks before the service, so that those of a rollback or a later change are
 // never taken for the requested ones. It reads all tasks last, so that they include the one that the update's status names.
-func (w Waiter) observe(ctx context.Context, id string) (observation, error) {
+func (w Waiter) observe(ctx context.Context, id string) (result.Observation, error) {
 	current, err := w.API.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", id).Add("_up-to-date", "true")})
 	if err != nil {
-		return observation{}, err
+		return result.Observation{}, err
 	}
 	now := time.Now()
 	found, err := w.API.ServiceInspect(ctx, id, client.ServiceInspectOptions{})
 	if err != nil {
-		return observation{}, err
+		return result.Observation{}, err
 	}
 	all, err := w.API.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", id)})
 	all.Items = slices.DeleteFunc(all.Items, func(t swarm.Task) bool { return t.Labels[label.OneOff] != "" })
-	return observation{now: now, service: found.Service, current: current.Items, all: all.Items}, err
-}
-
-// warn names each node that could not pull the image, a task whose mounts miss the volumes of its image, and failed requests, once.
-func (w Waiter) warn(s *watch, o observation) {
-	if figures := services.Warning(o.update()); figures != "" && !s.warned[services.FailedRequests] {
-		s.warned[services.FailedRequests] = true
-		if c := o.service.Spec.UpdateConfig; c != nil && o.service.Spec.Labels[label.UpdateErrors] != label.ErrorsWarn && c.FailureAction == swarm.UpdateFailureActionRollback {
-			figures += ". It was not rolled back; that needs enough requests while both versions serve, for which an update delay gives time"
-		}
-		w.Warn("service " + s.Name + ": " + figures)
+	o := result.Observation{
+		Now: now, Service: found.Service, Current: current.Items, All: all.Items,
+		Update: reasons.UpdateFromText(found.Service.UpdateStatus), Reasons: map[string]reasons.Task{},
 	}
-	for _, t := range o.current {
-		if strings.HasPrefix(t.Status.Err, tasklife.LocalImage) && !s.warned[t.NodeID] {
-			s.warned[t.NodeID] = true
-			w.Warn(o.name(t) + ": " + t.Status.Err)
-		}
-		if strings.HasPrefix(t.Status.Err, unmounted.StaysAwake) && !s.warned[unmounted.StaysAwake] {
-			s.warned[unmounted.StaysAwake] = true
-			w.Warn(o.name(t) + " " + t.Status.Err)
-		}
-		if strings.HasPrefix(t.Status.Message, unmounted.Started) && !s.warned[unmounted.Started] {
-			s.warned[unmounted.Started] = true
-			w.Warn(o.name(t) + " " + t.Status.Message)
-		}
+	for _, t := range slices.Concat(o.All, o.Current) {
+		o.Reasons[t.ID] = reasons.TaskFromText(t.Status)
 	}
+	return o, err
 }

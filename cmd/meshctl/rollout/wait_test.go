@@ -205,7 +205,7 @@ func TestWait(t *testing.T) {
 			s.task("b", 1, "ready/ready", "")
 		}},
 		"rolled back": {ends: 20, fails: "log of id-bad", web: func(s *scene) {
-			s.status(s.until(20, "rollback_started", "rollback_completed"), "update rolled back due to id-bad")
+			s.status(s.until(20, "rollback_started", "rollback_completed"), "update rolled back due to task id-bad")
 			s.task("bad", 1, "shutdown/failed", "")
 			s.outdate()
 			s.task("a", 1, up, "")

@@ -19,9 +19,9 @@ import (
 // row is a line of "stack history".
 type row struct {
 	terminal.NoHeader
-	Number                      uint64
-	Time, Author, Changed, Note string
-	Images                      map[string]string
+	Number                              uint64
+	Time, Author, Changed, Result, Note string
+	Images                              map[string]string
 }
 
 // pathOf returns the path of a request about a stack.
@@ -48,13 +48,15 @@ func History(ctx context.Context, dockerCLI command.Cli, stack, format string) e
 			d.Changed[i] = strings.TrimPrefix(name, stack+"_")
 		}
 		r := &row{Number: d.Number, Time: d.Time.Local().Format(time.DateTime), Author: d.Author, Changed: phrase.Some(d.Changed, 5), Note: note(d), Images: d.Images}
-		if terminal.ExactFormat(format) {
+		if r.Result = d.Result; terminal.ExactFormat(format) {
 			r.Time, r.Changed = d.Time.Format(time.RFC3339), strings.Join(d.Changed, ", ")
 		}
 		rows = append(rows, r)
 	}
 	header := formatter.SubHeaderContext{"Number": "DEPLOY", "Time": "TIME", "Author": "AUTHOR", "Changed": "CHANGED", "Note": "NOTE", "Images": "IMAGES"}
-	return terminal.WriteRows(dockerCLI.Out(), format, "table {{.Number}}\t{{.Time}}\t{{.Author}}\t{{.Changed}}\t{{.Note}}", header, rows)
+	header["Result"] = "RESULT"
+	const columns = "table {{.Number}}\t{{.Time}}\t{{.Author}}\t{{.Changed}}\t{{.Result}}\t{{.Note}}"
+	return terminal.WriteRows(dockerCLI.Out(), format, columns, header, rows)
 }
 
 func note(d report.Deploy) string {
@@ -67,8 +69,8 @@ func note(d report.Deploy) string {
 		notes = append(notes, "being sent")
 	case d.Incomplete:
 		notes = append(notes, "broke off")
-	case d.Unfinished:
-		notes = append(notes, "not rolled out")
+	case d.Unfinished, d.Why != "":
+		notes = append(notes, strings.TrimSuffix("not rolled out: "+d.Why, ": "))
 	case d.Author == "":
 		notes = append(notes, "found running")
 	}

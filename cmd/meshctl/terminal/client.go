@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/streams"
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
@@ -16,13 +17,16 @@ import (
 // CLI gives all commands an API client whose answers are safe to print to a terminal,
 // because names, labels and messages in the cluster may contain line breaks and escape sequences.
 // Data for programs is not changed: JSON, templates in --format, and objects that a command sends
-// back to the daemon. The output of containers is not changed either.
+// back to the daemon. Those and the output of containers pass a Filter if they go to a terminal.
 type CLI struct {
 	command.Cli
 	exact  bool // the output is JSON or uses a template
 	writes bool // the command sends back objects that it has read
 	// listsTasks is set for the ps commands, which show sleep as a state.
 	listsTasks bool
+	// filtered has the streams that replace terminals. attaches is set if the command hands these to a container that has one itself.
+	filtered map[*streams.Out]*streams.Out
+	attaches bool
 }
 
 // writingCommands lists the commands that send back objects that they have read.
@@ -32,7 +36,11 @@ var writingCommands = []string{"update", "rollback", "scale", "restart", "promot
 func (t *CLI) Prepare(cmd *cobra.Command) {
 	// "swarm ca" compares the nodes' certificates with that of the swarm, and prints only their number.
 	t.exact, t.writes = exactOutput(cmd) || cmd.Name() == "ca", slices.Contains(writingCommands, cmd.Name())
+	if cmd.HasParent() && cmd.Parent().Name() == "compose" {
+		t.writes = t.writes || slices.Contains([]string{"stop", "start", "rm", "down", "pull"}, cmd.Name())
+	}
 	t.listsTasks = cmd.Name() == "ps"
+	t.filterStreams(cmd)
 }
 
 // exactOutput reports whether a command prints JSON or uses a template.

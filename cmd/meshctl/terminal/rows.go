@@ -6,6 +6,9 @@ import (
 	"github.com/docker/cli/cli/command/formatter"
 )
 
+// FormatUsage describes the formats of WriteRows.
+const FormatUsage = `"table", "json", or a Go template for each row`
+
 // WriteRows prints rows like Docker's own commands: as a table, JSON lines, or with a template.
 func WriteRows(w io.Writer, format, table string, header formatter.SubHeaderContext, rows []formatter.SubContext) error {
 	if !ExactFormat(format) {

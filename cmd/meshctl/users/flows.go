@@ -48,7 +48,8 @@ func (l *login) exchange(ctx context.Context, csr string) (out report.LoggedIn, 
 	case github != "":
 		s.Login.IDToken, err = askGitHub(ctx, github, cmp.Or(l.audience, cluster.Cluster))
 	case inJob():
-		err = fmt.Errorf(`this job has no ID token: on GitHub add "permissions: {id-token: write}", on GitLab "id_tokens: {%s: {aud: %s}}"`, tokenVariable, cluster.Cluster)
+		err = fmt.Errorf(`this job has no ID token: on GitHub add "permissions: {id-token: write}", on Forgejo "enable-openid-connect: true", `+
+			`on GitLab "id_tokens: {%s: {aud: %s}}"`, tokenVariable, cluster.Cluster)
 	case len(cluster.Issuers) == 0:
 		err = errors.New(`the cluster has no single sign-on for people; an admin adds it with "meshctl access trust oidc"`)
 	case len(cluster.Issuers) > 1 && l.issuer == "":
@@ -126,7 +127,8 @@ func (l *login) browse(ctx context.Context, issuer string) (s report.StartedLogi
 	select {
 	case answer := <-back:
 		if s.Login.Code = answer.Get("code"); s.Login.Code == "" {
-			err = fmt.Errorf("the issuer has refused the login: %q", cmp.Or(answer.Get("error_description"), answer.Get("error")))
+			reason := strings.TrimSuffix(answer.Get("error")+": "+answer.Get("error_description"), ": ")
+			err = fmt.Errorf("the issuer has refused the login: %q", reason)
 		}
 		return s, err
 	case <-ctx.Done():

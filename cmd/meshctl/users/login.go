@@ -22,6 +22,7 @@ import (
 	"github.com/docker/cli/cli/flags"
 	"github.com/spf13/cobra"
 
+	"github.com/meshd/meshd/cmd/meshctl/connect"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
@@ -135,7 +136,7 @@ func (l *login) findCA(ctx context.Context) error {
 	} else if l.ca != "" {
 		return errors.New("use either --ca or --fingerprint")
 	}
-	conn, err := l.dial(ctx, &tls.Config{InsecureSkipVerify: true})
+	conn, err := connect.DialTLS(ctx, l.host, &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		return err
 	}
@@ -149,13 +150,11 @@ func (l *login) findCA(ctx context.Context) error {
 	return fmt.Errorf("%s is not the cluster with this fingerprint", l.host)
 }
 
-func (l *login) dial(ctx context.Context, c *tls.Config) (net.Conn, error) {
-	return (&tls.Dialer{NetDialer: &net.Dialer{Timeout: 15 * time.Second}, Config: c}).DialContext(ctx, "tcp", l.host)
-}
-
 // Dialer implements meshapi.Dialer.
 func (l *login) Dialer() func(context.Context) (net.Conn, error) {
-	return func(ctx context.Context) (net.Conn, error) { return l.dial(ctx, &tls.Config{RootCAs: l.roots}) }
+	return func(ctx context.Context) (net.Conn, error) {
+		return connect.DialTLS(ctx, l.host, &tls.Config{RootCAs: l.roots})
+	}
 }
 
 func (l *login) export() error {

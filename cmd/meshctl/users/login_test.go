@@ -4,10 +4,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"log/slog"
-	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"regexp"
@@ -21,9 +18,6 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
 	"github.com/meshd/meshd/meshd/access/sso/ssotest"
 	"github.com/meshd/meshd/meshd/api/apitest"
-	"github.com/meshd/meshd/meshd/api/member/membertest"
-	"github.com/meshd/meshd/meshd/api/users"
-	"github.com/meshd/meshd/meshd/report"
 )
 
 // person opens the links that meshctl prints.
@@ -38,26 +32,12 @@ func (p person) Write(b []byte) (int, error) {
 	return p.Writer.Write(b)
 }
 
-// openPort returns the address of a rig's new port for users.
-func openPort(t *testing.T, r *apitest.Rig) string {
-	r.Control.Upgrade(t)
-	p := &users.Port{Host: "127.0.0.1", Serve: r.Server.Serve, Open: func(uint16) error { return nil }, Log: slog.New(slog.DiscardHandler)}
-	detach, node := p.Attach(r.Control, "node1id"), httptest.NewServer(p)
-	t.Cleanup(func() { node.Close(); detach(); p.Wait() })
-	r.Control.Tunnels = membertest.Tunnels{"node1id": node.Listener.Addr().String()}
-	free := httptest.NewServer(nil)
-	free.Close()
-	_, port, _ := net.SplitHostPort(free.Listener.Addr().String())
-	r.Do("POST", report.APIPath, report.UpdateAPI{Listen: &port}).Want(200, "")
-	return "127.0.0.1:" + port
-}
-
 func TestTrustAndLogin(t *testing.T) {
 	for _, name := range []string{"GITHUB_ACTIONS", "GITHUB_ENV", "GITLAB_CI", "ACTIONS_ID_TOKEN_REQUEST_URL", "ACTIONS_ID_TOKEN_REQUEST_TOKEN", tokenVariable} {
 		t.Setenv(name, "")
 	}
 	r, issuer, home, stdin := apitest.New(t), ssotest.Start(t), t.TempDir(), "secret\n"
-	host := openPort(t, r)
+	host := "127.0.0.1:" + r.OpenPort()
 	run := func(newCommand func(command.Cli) *cobra.Command, args, want string) []string {
 		t.Helper()
 		var out strings.Builder
@@ -79,6 +59,7 @@ func TestTrustAndLogin(t *testing.T) {
 	role := " --role deployer --stack shop --issuer " + issuer.URL
 	pinned := host + run(TrustCommand, "oidc --client-id meshd --client-secret-file - --group developers"+role, ` --fingerprint sha256:\w+`)[0]
 	run(TrustCommand, "gitlab --repository acme/shop --branch main --role viewer --issuer=", "cannot be empty")
+	run(TrustCommand, "oidc --group developers --unverified-email"+role, "needs --email")
 	run(TrustCommand, "github --repository acme/shop --branch main"+role, "Added github-shop")
 	cluster := run(TrustCommand, "gitlab --repository acme/shop --branch main"+role, `aud: ([^}]+)`)[1]
 
@@ -86,7 +67,7 @@ func TestTrustAndLogin(t *testing.T) {
 	run(LoginCommand, pinned+"0", "not the cluster")
 	dir := run(LoginCommand, pinned+" --no-browser --callback-port 0", `as ada@example.com, deployer of shop.*DOCKER_CERT_PATH='(.*)'`)[1]
 	run(LoginCommand, host+" --device --certs "+dir, "1234-5678.*Logged in")
-	run(LoginCommand, openPort(t, apitest.New(t))+" --ca "+dir+"/ca.pem", "unknown authority")
+	run(LoginCommand, "127.0.0.1:"+apitest.New(t).OpenPort()+" --ca "+dir+"/ca.pem", "unknown authority")
 	os.WriteFile(home+"/key.pem", []byte("mine"), 0o600)
 	run(LoginCommand, pinned+" --certs "+home, "would be lost")
 
@@ -102,7 +83,7 @@ func TestTrustAndLogin(t *testing.T) {
 	t.Setenv("GITHUB_ACTIONS", "true")
 	t.Setenv("RUNNER_TEMP", home)
 	t.Setenv("GITHUB_ENV", home+"/env")
-	run(LoginCommand, pinned, "id-token: write")
+	run(LoginCommand, pinned, "id-token: write.*enable-openid-connect")
 	t.Setenv("ACTIONS_ID_TOKEN_REQUEST_URL", issuer.URL+"/github?api-version=2")
 	run(LoginCommand, pinned+" --audience other", `aud="other"`)
 	dir = run(LoginCommand, pinned, `as github-shop:ada.*DOCKER_CERT_PATH='(.*)'`)[1]

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"path"
 	"strings"
@@ -61,6 +62,7 @@ func trustCommand(dockerCLI command.Cli, kind, short, more string) *cobra.Comman
 	flags.StringVar(&req.Issuer, "issuer", "", "The `URL` of the issuer, unless it is github.com or gitlab.com")
 	flags.StringVar(&req.CA, "issuer-ca", "", "A `file` with the certificates that verify the issuer")
 	claim("claim", "", "", "Require a claim, as `NAME=VALUE`")
+	var device, unverified bool
 	repository, heads, tags := "repository", "refs/heads/", "refs/tags/"
 	if kind == report.TrustGitLab {
 		repository, heads, tags = "project_path", "", ""
@@ -71,6 +73,8 @@ func trustCommand(dockerCLI command.Cli, kind, short, more string) *cobra.Comman
 		flags.StringSliceVar(&req.Scopes, "scope", nil, "Further scopes that the issuer needs to send the claims")
 		claim("group", "groups", "", "Require this `group`")
 		claim("email", "email", "", "Require this verified `address`, such as *@example.com")
+		flags.BoolVar(&unverified, "unverified-email", false, "Let --email also match unverified addresses; only safe if admins set them")
+		flags.BoolVar(&device, "device", false, "This trust and its client are for logins on another device, as Google needs it")
 	} else {
 		claim("repository", repository, "", "The repository's `path`, such as acme/shop")
 		claim("branch", "ref", heads, "Require this `branch`")
@@ -81,7 +85,15 @@ func trustCommand(dockerCLI command.Cli, kind, short, more string) *cobra.Comman
 		if err := cmp.Or(rejectEmpty(flags, "issuer", "issuer-ca", "lifetime", "client-secret-file"), load(dockerCLI, &req.CA), load(dockerCLI, &req.ClientSecret)); err != nil {
 			return err
 		}
-		req.Name = cmp.Or(req.Name, kind+"-"+path.Base(cmp.Or(cmp.Or(req.Claims[repository]...), req.Role)))
+		if device {
+			req.Type = report.TrustDevice
+		}
+		if unverified && (req.Claims["email"] == nil || req.Claims["email_verified"] != nil) {
+			return errors.New("--unverified-email needs --email, and no --claim email_verified")
+		} else if unverified {
+			req.Claims["email_verified"] = []string{"true", "false"}
+		}
+		req.Name = cmp.Or(req.Name, req.Type+"-"+path.Base(cmp.Or(cmp.Or(req.Claims[repository]...), req.Role)))
 		return addTrust(cmd.Context(), dockerCLI, req)
 	}
 	return cmd
@@ -133,6 +145,8 @@ func addTrust(ctx context.Context, dockerCLI command.Cli, req report.AddTrust) e
 	}
 	next := fmt.Sprintf("Allow the redirect URL %s at the issuer. People then run", redirectURL(defaultCallbackPort))
 	switch req.Type {
+	case report.TrustDevice:
+		next, login = "People run", login+" --device"
 	case report.TrustGitHub:
 		next, login = `A job with the permission "id-token: write" runs`, login+" --audience "+out.Cluster
 	case report.TrustGitLab:

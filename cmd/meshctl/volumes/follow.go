@@ -33,7 +33,7 @@ const (
 func Follow(ctx context.Context, dockerCLI command.Cli, id string) (report.VolumeOp, error) {
 	api := meshapi.NewLasting(dockerCLI.Client())
 	defer api.Close()
-	status := statusLine{out: dockerCLI.Err()}
+	status := statusLine{out: terminal.Unfiltered(dockerCLI.Err())}
 	for uploading := false; ; {
 		var op report.VolumeOp
 		if err := poll(ctx, api, report.VolumeOpsPath+"/"+id, url.Values{"wait": {"1"}}, &op); err != nil {
@@ -46,7 +46,7 @@ func Follow(ctx context.Context, dockerCLI command.Cli, id string) (report.Volum
 		}
 		if terminal.MakePrintable(&op); !op.Ended() {
 			uploading = op.Action == "import" && op.Bytes == 0
-			status.show(strings.Join(op.Volumes, ", ")+": "+cmp.Or(op.Step, op.Error, op.Phase), amountDone(op))
+			status.show(terminal.Printable(strings.Join(op.Volumes, ", ")+": "+cmp.Or(op.Step, op.Error, op.Phase)), amountDone(op))
 			continue
 		}
 		status.end()

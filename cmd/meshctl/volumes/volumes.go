@@ -44,9 +44,12 @@ func Print(dockerCLI command.Cli, format string, list []report.Volume) error {
 
 func volumeNotes(v report.Volume) string {
 	var notes []string
-	if v.Replaced {
+	switch {
+	case v.Outdated:
+		notes = append(notes, "OUTDATED: the cluster knew newer data")
+	case v.Replaced:
 		notes = append(notes, "MISSING: another volume has its name")
-	} else if v.Missing {
+	case v.Missing:
 		notes = append(notes, "MISSING")
 	}
 	if v.NodeState != swarm.NodeStateReady {
@@ -111,6 +114,9 @@ func Release(ctx context.Context, dockerCLI command.Cli, name, node string, yes 
 
 // releaseWarning says what happens if a copy is released.
 func releaseWarning(c report.Volume) string {
+	if c.Outdated && c.Replaced {
+		return fmt.Sprintf("Tasks go on with the OLDER data in volume %s on node %s. Backups and other copies stay.", c.Name, c.Hostname)
+	}
 	text := fmt.Sprintf("The data in volume %s stays on node %s (%s).", c.Name, c.Hostname, c.NodeState)
 	if c.Missing {
 		text = fmt.Sprintf("Volume %s is missing on node %s, and is given up. Its backups stay.", c.Name, c.Hostname)

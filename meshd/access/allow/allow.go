@@ -9,13 +9,9 @@ package allow
 
 import (
 	"cmp"
-	"fmt"
 	"reflect"
-	"regexp"
-	"slices"
 	"strings"
 
-	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/access/owner"
@@ -29,28 +25,45 @@ import (
 // Limits and Image. v must not have next yet.
 func Service(v *store.View, stack string, old, next *store.Service) error {
 	c := newCheck(v, stack, next)
-	if old != nil {
-		// It is not enough that next is confined. Labels such as mesh.backup.before also act on the tasks of old.
-		if err := Confined(v, old); err != nil {
-			return err
-		}
-		c.before = &old.Spec
-	}
-	c.spec(&next.Spec)
-	c.ports(&next.Spec)
+	c.change(old)
 	c.routes(&next.Spec)
-	c.names(&next.Spec)
-	c.image(containerOf(&next.Spec.TaskTemplate).Image)
-	for _, h := range order.Hooks(next) {
-		c.image(h.Image)
-	}
 	c.limits(old, next)
 	return c.result("service " + next.Spec.Name)
 }
 
+// change checks c.service, except for its routes and its size.
+func (c *check) change(old *store.Service) {
+	running, s := &check{}, &c.service.Spec
+	if old != nil {
+		// It is not enough that the new spec is confined. Labels such as mesh.backup.before also act on the tasks of old.
+		if running, c.before = confinement(c.v, old), &old.Spec; len(running.refusals) > 0 {
+			c.refuse("it %s: %s", beyond, strings.Join(running.refusals, "; "))
+			return
+		}
+	}
+	c.spec(s)
+	c.ports(s)
+	c.names(s)
+	c.image(containerOf(&s.TaskTemplate).Image)
+	for _, h := range order.Hooks(c.service) {
+		c.image(h.Image)
+	}
+	c.include(running, "the running version")
+}
+
+const beyond = "reaches beyond its stack, so only an admin can change or enter it"
+
 // Confined returns an error if an admin has given the code of a service more power than its deployers could. They must not control that
 // code, by an update, a command or a config. Earlier versions count while they have tasks.
 func Confined(v *store.View, s *store.Service) error {
+	c := confinement(v, s)
+	if len(c.refusals) > 0 {
+		return c.result("service " + s.Spec.Name + " " + beyond)
+	}
+	return c.result("service " + s.Spec.Name + " has more than its stack is granted")
+}
+
+func confinement(v *store.View, s *store.Service) *check {
 	c := newCheck(v, owner.Of(v.Whole(), s), s)
 	c.stored = true
 	for _, spec := range s.PossibleSpecs() {
@@ -68,7 +81,7 @@ func Confined(v *store.View, s *store.Service) error {
 			c.template(&version.Template)
 		}
 	}
-	return c.result("service " + s.Spec.Name + " reaches beyond its stack, so only an admin can change or enter it")
+	return c
 }
 
 // Template returns an error unless a deployer may run a hook or a one-off command of a service. It includes Confined.
@@ -127,58 +140,17 @@ type check struct {
 	// stored is set if the spec is in effect already, and hook if meshd has derived the template.
 	stored, hook bool
 
-	refusals, flags []string
+	// refusals has what no grant gives.
+	refusals []string
+	needs    []need
 }
 
 func newCheck(v *store.View, stack string, s *store.Service) *check {
 	v = v.Whole()
-	return &check{v: v, stack: stack, granted: cmp.Or(v.Stack(stack), &store.Stack{}), service: s, before: &swarm.ServiceSpec{}}
+	return &check{v: v, stack: stack, granted: cmp.Or(v.Stack(stack), &store.Stack{Name: stack}), service: s, before: &swarm.ServiceSpec{}}
 }
 
 func (c *check) owns(o store.Object) bool { return c.stack != "" && owner.Of(c.v, o) == c.stack }
-
-// maxRefusals limits the length of an error.
-const maxRefusals = 10
-
-func note(list *[]string, text string) {
-	if len(*list) < maxRefusals && !slices.Contains(*list, text) {
-		*list = append(*list, text)
-	}
-}
-
-func (c *check) refuse(format string, args ...any) { note(&c.refusals, fmt.Sprintf(format, args...)) }
-
-func (c *check) forAdmins(format string, args ...any) {
-	c.refuse("%s needs the role admin", fmt.Sprintf(format, args...))
-}
-
-var shellWord = regexp.MustCompile(`^[\w./:-]+$`)
-
-// quote keeps the text of a deployer from becoming a command in an admin's shell.
-func quote(text string) string {
-	if shellWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
-// ungranted refuses the value of a field that a flag of "meshctl access grant" would allow.
-func (c *check) ungranted(field, flag, value string) {
-	c.refuse("%s: %s %q is not granted", field, flag, value)
-	note(&c.flags, "--"+flag+" "+quote(value))
-}
-
-func (c *check) result(subject string) error {
-	if len(c.refusals) == 0 {
-		return nil
-	}
-	slices.Sort(c.refusals)
-	text := subject + ": " + strings.Join(c.refusals, "; ")
-	if len(c.flags) > 0 && c.stack != "" {
-		text += ". An admin grants that with: meshctl access grant " + quote(c.stack) + " " + strings.Join(c.flags, " ")
-	}
-	return errdefs.ErrPermissionDenied.WithMessage(text)
-}
 
 // among reports whether a list that is separated by spaces has a word.
 func among(word, list string) bool {

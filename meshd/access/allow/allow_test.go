@@ -58,6 +58,10 @@ func networkWith(t *testing.T, name string, members ...string) *store.Network {
 
 // twoStacks calls fn with a cluster in which shop has some grants, and bank has what shop must not reach.
 func twoStacks(t *testing.T, fn func(*store.View), more ...store.Object) {
+	twoStacksStore(t, more...).View(fn)
+}
+
+func twoStacksStore(t *testing.T, more ...store.Object) *store.Store {
 	st, p := storetest.New()
 	cluster := &store.Cluster{Level: store.LevelMarks}
 	cluster.ID, cluster.Spec.Labels = "cluster", map[string]string{label.Restricted: "192.0.2.0/28", label.PolicyOfStack + "shop": "deny"}
@@ -79,7 +83,7 @@ func twoStacks(t *testing.T, fn func(*store.View), more ...store.Object) {
 		serviceWith(t, "shop_agent", inVolume(`"shop_scripts"`), inContainer(`"CapabilityAdd":["SYS_ADMIN"]`)),
 		&store.Volume{Name: "shop_lost-7", NodeID: "node"}, &store.Repository{Path: "p", Volume: "shop_saved", Service: "bank_db"},
 	)...)
-	st.View(fn)
+	return st
 }
 
 // wantRefusal checks that an error is a refusal with a text, or nil if that is empty.
@@ -90,7 +94,8 @@ func wantRefusal(t *testing.T, what string, err error, text string) {
 	}
 }
 
-func TestWaysOutOfAStack(t *testing.T) {
+// waysOut returns the members of specs, each with a part of its refusal, or with "" if it is allowed.
+func waysOut() [][2]string {
 	cases := [][2]string{
 		// Root on a node.
 		{inBind(`"/srv/shop/"`), ""},
@@ -140,15 +145,16 @@ func TestWaysOutOfAStack(t *testing.T) {
 		{inNetwork(`"shared"`) + "," + inContainer(`"Hostname":"db"`), "Hostname"},
 		{inNetwork(`"shared"`) + "," + inContainer(`"Hostname":"{{lower \"DB\"}}"`), "Hostname"},
 		{inPort(`"PublishedPort":8010`), ""},
-		{inPort(`"PublishedPort":443,"PublishMode":"host"},{"PublishedPort":8010,"Protocol":"udp"},{`), "shop --port 443 --port 8010/udp --port auto"},
+		{inPort(`"PublishedPort":443,"PublishMode":"host"},{"PublishedPort":8010,"Protocol":"udp"},{`), "shop --port 8010/udp --port auto"},
 		{inNetwork(`"shop_net"`) + "," + inLabels(`"mesh.vip":"shop_net=10.7.0.9"`), ""},
 		{inNetwork(`"shared"`) + "," + inLabels(`"mesh.vip":"10.8.0.9"`), "mesh.vip"},
 		{inLabels(`"mesh.ranges":"10.8.0.0/24"`), "mesh.ranges"},
 		{inLabels(`"mesh.egress":"192.0.2.99"`), "mesh.egress"},
 		// Their sites.
 		{inRoute(`"mesh.http.a.host":"A.shop.example","mesh.http.auth":"shop_key","mesh.http.a.header.X-A":"b","mesh.http.header.X-B":"c"`), ""},
-		{inRoute(`"mesh.http.a.host":"bank.example","mesh.http.a.path":"/login"`), "--host bank.example"},
-		{inLabels(`"mesh.http.host":"*.example"`), "--host '*.example'"},
+		{inRoute(`"mesh.http.a.host":"bank.example","mesh.http.a.path":"/login"`), "is taken outside of the stack"},
+		{inLabels(`"mesh.http.host":"*.example"`), "is taken outside of the stack"},
+		{inLabels(`"mesh.http.host":"*.example.org"`), "--host '*.example.org'"},
 		{inLabels(`"mesh.http.host":"*"`), "--host '*'"},
 		{inLabels(`"mesh.http.host":"pay.shop.example","mesh.http.weight":"9"`), "outside of the stack"},
 		{inLabels(`"mesh.http.host":"*.shop.example"`), "outside of the stack"},
@@ -187,8 +193,12 @@ func TestWaysOutOfAStack(t *testing.T) {
 	for alias := range strings.FieldsSeq("API db bank_future tasks.api pay.example.org") {
 		cases = append(cases, [2]string{inNetwork(`"shared","Aliases":["` + alias + `"]`), "Aliases"})
 	}
+	return cases
+}
+
+func TestWaysOutOfAStack(t *testing.T) {
 	twoStacks(t, func(v *store.View) {
-		for _, c := range cases {
+		for _, c := range waysOut() {
 			wantRefusal(t, c[0], Service(v, "shop", nil, serviceWith(t, "shop_web", c[0])), c[1])
 			wantRefusal(t, "update to "+c[0], Service(v, "shop", serviceWith(t, "shop_web"), serviceWith(t, "shop_web", c[0])), c[1])
 		}

@@ -197,7 +197,6 @@ func (c *check) image(ref string) {
 	if ref == "" || ref == containerOf(&c.before.TaskTemplate).Image {
 		return
 	}
-	if err := cmp.Or(Image(c.v, c.stack, ref), storedLogin(c.v, c.stack, c.service.ID, ref)); err != nil {
-		c.refuse("Image: %v", err)
-	}
+	c.mayRun(ref)
+	c.storedLogin(ref)
 }

@@ -9,7 +9,7 @@ import (
 	"unicode"
 
 	"github.com/distribution/reference"
-	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -25,14 +25,11 @@ func ParseHost(text string) (string, error) {
 
 // ParsePort returns a port or a range as store.Stack has it.
 func ParsePort(text string) (string, error) {
-	if text == autoPort {
-		return text, nil
+	g, valid := store.ParsePortGrant(text)
+	if !valid {
+		return "", fmt.Errorf("%.80q is not a port such as 8080, 5000-5010/udp, %s5432 or %s", text, store.OnLoopback, store.AutoPort)
 	}
-	r, err := network.ParsePortRange(text)
-	if err != nil || r.Start() == 0 || !among(string(r.Proto()), "tcp udp sctp") {
-		return "", fmt.Errorf("%.80q is not a port such as 8080, 5000-5010/udp or %s", text, autoPort)
-	}
-	return r.String(), nil
+	return g.String(), nil
 }
 
 // ParseImage returns a repository, or a prefix that ends in "*", as store.Stack has it.
@@ -73,46 +70,113 @@ func checkPath(p string) error {
 	return nil
 }
 
+// nested returns a path above or below p, or "" if there is none. Nothing is below DIR:ro.
+func nested(p string, paths []string) string {
+	if i := slices.IndexFunc(paths, func(o string) bool { return below(p, o) || below(o, p) }); i >= 0 {
+		return paths[i]
+	}
+	return ""
+}
+
+// others has what is granted or in use outside of a stack.
+type others struct {
+	stacks   []*store.Stack
+	services []*store.Service
+	paths    []string
+	// routes has the host names of each service, once they were needed.
+	routes [][]string
+}
+
+func othersOf(v *store.View, stack string) *others {
+	o := &others{
+		stacks:   slices.DeleteFunc(v.Stacks(), func(s *store.Stack) bool { return s.Name == stack }),
+		services: slices.DeleteFunc(v.Services(), func(s *store.Service) bool { return s.Stack() == stack }),
+	}
+	for _, s := range o.stacks {
+		o.paths = append(o.paths, s.Paths...)
+	}
+	return o
+}
+
+func grantOf(s *store.Stack) string {
+	return fmt.Sprintf(`a grant of stack %s; "meshctl access grant %[1]s" lists them`, s.Name)
+}
+
+// host describes what overlaps a host name, or returns "".
+func (o *others) host(name string) string {
+	for _, s := range o.stacks {
+		if hostsOverlap(s.Hosts, name) {
+			return grantOf(s)
+		}
+	}
+	for i, s := range o.services {
+		if i == len(o.routes) {
+			_, used := routesOf(s.PossibleSpecs()...)
+			o.routes = append(o.routes, used)
+		}
+		if hostsOverlap(o.routes[i], name) {
+			return "a route of service " + s.Spec.Name + ", which is not in the stack"
+		}
+	}
+	return ""
+}
+
+// port describes a grant that overlaps a port or a range, or returns "". With inUse, published ports count too.
+func (o *others) port(text string, inUse bool) string {
+	g, _ := store.ParsePortGrant(text)
+	for _, s := range o.stacks {
+		if slices.ContainsFunc(s.PortGrants(), g.Overlaps) {
+			return grantOf(s)
+		}
+	}
+	for _, s := range o.services {
+		if inUse && slices.ContainsFunc(s.PossiblePorts(), func(p swarm.PortConfig) bool { return g.Overlaps(grantFor(p, nil)) }) {
+			return "a port of service " + s.Spec.Name
+		}
+	}
+	return ""
+}
+
+// excess checks a stored service against some grants.
+func excess(v *store.View, granted *store.Stack, s *store.Service) *check {
+	c := &check{v: v, stack: granted.Name, granted: granted, service: s, before: &s.Spec, stored: true}
+	c.spec(&s.Spec)
+	c.ports(&s.Spec)
+	c.routes(&s.Spec)
+	return c
+}
+
 // Grant returns an error if the grants that next adds conflict with others. Otherwise it returns a warning for each service of the stack
 // that has more than is granted.
 func Grant(v *store.View, next *store.Stack) (warnings []string, _ error) {
-	c, paths := newCheck(v, next.Name, nil), slices.Clone(next.Paths)
-	hosts := slices.DeleteFunc(slices.Clone(next.Hosts), func(h string) bool { return slices.Contains(c.granted.Hosts, h) })
-	for _, o := range v.Stacks() {
-		if o.Name == next.Name {
-			continue
+	had, others := cmp.Or(v.Stack(next.Name), &store.Stack{}), othersOf(v, next.Name)
+	for _, h := range next.Hosts {
+		if other := others.host(h); other != "" && !slices.Contains(had.Hosts, h) {
+			return nil, fmt.Errorf("%s overlaps %s", h, other)
 		}
-		paths = append(paths, o.Paths...)
-		for _, g := range slices.Concat(hosts, next.Ports) {
-			if hostsOverlap(o.Hosts, g) || slices.ContainsFunc(o.Ports, func(p string) bool { return portsOverlap(p, g) }) {
-				return nil, fmt.Errorf(`%s overlaps a grant of stack %s; "meshctl access grant %[2]s" lists them`, g, o.Name)
-			}
+	}
+	for _, p := range next.Ports {
+		switch other := others.port(p, true); {
+		case other == "" || slices.Contains(had.Ports, p):
+		case others.port(p, false) != "":
+			return nil, fmt.Errorf("%s overlaps %s", p, other)
+		default:
+			warnings = append(warnings, p+" overlaps "+other+", which keeps it")
 		}
 	}
 	for _, p := range next.Paths {
-		if i := slices.IndexFunc(paths, func(o string) bool { return below(p, o) || below(o, p) }); i >= 0 { // nothing is below DIR:ro
-			return nil, fmt.Errorf("%q and %q cannot both be granted, because a task could replace the inner path with a symbolic link", p, paths[i])
+		if other := nested(p, slices.Concat(next.Paths, others.paths)); other != "" {
+			return nil, fmt.Errorf("%q and %q cannot both be granted, because a task could replace the inner path with a symbolic link",
+				p, other)
 		}
 	}
-	for _, s := range v.Services() {
-		if !c.owns(s) {
-			_, used := routesOf(s.PossibleSpecs()...)
-			if i := slices.IndexFunc(hosts, func(h string) bool { return hostsOverlap(used, h) }); i >= 0 {
-				return nil, fmt.Errorf("%s overlaps a route of service %s, which is not in stack %s", hosts[i], s.Spec.Name, next.Name)
-			}
-			continue
-		}
-		own := check{v: v, stack: next.Name, granted: next, service: s, before: &s.Spec, stored: true}
-		own.spec(&s.Spec)
-		own.ports(&s.Spec)
-		own.routes(&s.Spec)
-		if err := own.result("service " + s.Spec.Name + " keeps running, but deployers cannot deploy it as it is"); err != nil {
+	for _, s := range v.ServicesOf(next.Name) {
+		subject := "service " + s.Spec.Name + " keeps running, but deployers cannot deploy it as it is"
+		if err := excess(v, next, s).result(subject); err != nil {
 			warnings = append(warnings, err.Error())
 		}
 	}
-	if slices.ContainsFunc(next.Ports, func(p string) bool {
-		return portsOverlap(p, "80") || portsOverlap(p, "443") || portsOverlap(p, "443/udp")
-	}) {
+	if slices.ContainsFunc(next.PortGrants(), takesSites) {
 		warnings = append(warnings, "a service that publishes port 80 or 443 gets the requests for the host names of all stacks")
 	}
 	return warnings, nil

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/pkg/authconfig"
 	"github.com/moby/moby/api/types/swarm"
 
@@ -23,46 +22,46 @@ var imageID = regexp.MustCompile(`^(sha256:)?[0-9a-f]+$`)
 // Image returns an error unless a stack may run an image. Nodes share their images and ask no registry for one that they have, so an
 // image needs a grant if the cluster shows any sign that it is not public.
 func Image(v *store.View, stack, ref string) error {
-	v = v.Whole()
-	n := sources.Parse(ref)
-	switch {
-	case HasAllImages(v, stack) || stackRuns(v, stack, func(image string) bool { return image == ref }):
-		return nil
-	case n.Repository == "" || n.Repository == "sha256" || imageID.MatchString(ref):
-		return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf("image %.100q: only admins may use the ID of an image; use NAME:TAG", ref))
-	case hasImages(v, stack, n.Repository):
-		if v.Image(n.Key()) != nil {
-			return nil
-		}
-	case isStackImage(n.Repository):
-		return imageRefusal(stack, n, "its name is not one of this stack's")
-	case hasHelper(v, n.Repository):
-		return imageRefusal(stack, n, "the cluster has a credential helper for its registry")
-	}
-	if isPrivate(v, stack, n) {
-		return imageRefusal(stack, n, "the cluster has it as a local image, or through another login")
-	}
-	return nil
+	c := newCheck(v, stack, nil)
+	c.mayRun(ref)
+	return c.result("stack " + stack)
 }
 
-// storedLogin returns an error if a service would pull from another repository with the login that it has. That may be an admin's.
-func storedLogin(v *store.View, stack, serviceID, ref string) error {
-	n, old := sources.Parse(ref), v.Service(serviceID)
-	if old == nil || serviceRuns(old, inRepository(n.Repository)) || hasImages(v, stack, n.Repository) {
-		return nil
+func (c *check) mayRun(ref string) {
+	v, stack, n := c.v, c.stack, sources.Parse(ref)
+	switch own := hasImages(v, stack, n.Repository); {
+	case HasAllImages(v, stack) || stackRuns(v, stack, func(image string) bool { return image == ref }):
+	case n.Repository == "" || n.Repository == "sha256" || imageID.MatchString(ref):
+		c.refuse("Image: %.100q may be the ID of an image: use NAME:TAG", ref)
+	case own && v.Image(n.Key()) != nil:
+	case !own && isStackImage(n.Repository):
+		c.ungrantedImage(n, "its name is not one of this stack's")
+	case !own && hasHelper(v, n.Repository):
+		c.ungrantedImage(n, "the cluster has a credential helper for its registry")
+	case !isPrivate(v, stack, n):
+	case own: // a grant of this name would change nothing
+		c.refuse("Image: the digest of %s is that of a private image with another name: use that name", n.Repository)
+	default:
+		c.ungrantedImage(n, "the cluster has it as a local image, or through another login")
 	}
-	for _, version := range v.SpecsOf(serviceID) {
+}
+
+// storedLogin refuses an image that a service would pull from another repository with the login that it has. That may be an admin's.
+func (c *check) storedLogin(ref string) {
+	n, old := sources.Parse(ref), c.v.Service(c.service.ID)
+	if old == nil || serviceRuns(old, inRepository(n.Repository)) || hasImages(c.v, c.stack, n.Repository) {
+		return
+	}
+	for _, version := range c.v.SpecsOf(old.ID) {
 		image := sources.ImageOf(&version.Template)
 		if hasLogin(version, n.Repository) && registries.Of(image) == registries.Of(ref) && sources.Parse(image).Repository != n.Repository {
-			return imageRefusal(stack, n, "the service has a stored login for another image of that registry")
+			c.ungrantedImage(n, "the service has a stored login for another image of that registry")
 		}
 	}
-	return nil
 }
 
-func imageRefusal(stack string, n sources.Name, reason string) error {
-	return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf(
-		"stack %[1]s may not use the image %[2]s, because %[3]s. An admin grants that with: meshctl access grant %[1]s --image %[2]s", stack, n.Repository, reason))
+func (c *check) ungrantedImage(n sources.Name, reason string) {
+	c.ask(need{fmt.Sprintf("Image: image %q is not granted, and %s", n.Repository, reason), "image", n.Repository})
 }
 
 // isPrivate reports whether a name may lead to a local image or to one that a login has pulled, neither of which is for the stack. Nodes

@@ -80,9 +80,8 @@ func HasRepository(v *store.View, u access.User, repository string) bool {
 	return !u.Restricted() || slices.ContainsFunc(stacksFor(v, u, repository), func(stack string) bool { return hasImages(v, stack, repository) })
 }
 
-// ImageName returns the stack for which a restricted user may give an image a name.
-func ImageName(v *store.View, u access.User, name string) (string, error) {
-	v = v.Whole()
+// stackOfImage returns the stack of a user to which the name of an image belongs.
+func stackOfImage(v *store.View, u access.User, name string) (string, error) {
 	repository := sources.Parse(name).Repository
 	stacks := stacksFor(v, u, repository)
 	i := slices.IndexFunc(stacks, func(stack string) bool { return ownsImages(v, stack, repository) })
@@ -94,11 +93,26 @@ func ImageName(v *store.View, u access.User, name string) (string, error) {
 		return "", errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf(
 			"the image name %.200q needs the role admin. Use a name such as %s_web, without a slash, that does not begin with the name of another stack", name, example))
 	}
+	return stacks[i], nil
+}
+
+// ImageName returns the stack for which a restricted user may give an image a name.
+func ImageName(v *store.View, u access.User, name string) (string, error) {
+	v = v.Whole()
+	stack, err := stackOfImage(v, u, name)
+	if err != nil {
+		return "", err
+	}
+	repository := sources.Parse(name).Repository
 	for _, s := range v.Services() { // its next deploy would run the user's code
-		if serviceRuns(s, inRepository(repository)) && (!hasImages(v, s.Stack(), repository) || Confined(v, s) != nil) {
+		switch {
+		case !serviceRuns(s, inRepository(repository)), hasImages(v, s.Stack(), repository) && confinement(v, s).passed():
+		case s.Stack() == stack:
+			return "", fmt.Errorf("the image name %s is in use: %w", repository, Confined(v, s))
+		default:
 			return "", errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf(
-				"the image name %s needs the role admin, because a service that %s may not change runs it. Use another name", repository, u.Name))
+				"a service that %s may not change runs the image %s: use another name", u.Name, repository))
 		}
 	}
-	return stacks[i], nil
+	return stack, nil
 }

@@ -26,7 +26,8 @@ var labelTable = map[label.Place]struct{ free, checked, kept, admins []string }{
 			label.Volume, label.VolumeMove, label.VolumeKeep, label.BackupBefore, label.BackupMode, label.BackupMaxPause, label.BackupMayShrink,
 			label.Publish, label.Ingress, label.Balance, label.Affinity, label.Locality, label.Eject, label.EjectFor, label.Weight,
 			label.Protocol, label.UpdateErrors, label.AllowFrom, label.ScheduleTimezone, label.ScheduleMissed, label.ScheduleHistory,
-			label.Idle, label.IdleWait, label.Scale, label.ScaleTarget,
+			label.Timeout,
+			label.Idle, label.IdleWait, label.Scale, label.ScaleTarget, label.DataNode, label.ImageFacts, label.Stopped, label.Restarted,
 			label.HTTPPath, label.HTTPMatch, label.HTTPStrip, label.HTTPPort, label.HTTPProtocol, label.HTTPTLS, label.HTTPUsers, label.HTTPAllow,
 			label.HTTPForwardAuthHeaders, label.HTTPPublish, label.HTTPBlock, label.HTTPMaxBody, label.HTTPTimeout, label.HTTPRate,
 			label.HTTPCompress, label.HTTPSticky, label.HTTPWeight, label.HTTPHealth, label.HTTPRedirect, label.HTTPRedirectRegex,
@@ -38,16 +39,17 @@ var labelTable = map[label.Place]struct{ free, checked, kept, admins []string }{
 			label.ScheduleConcurrency, label.HTTPHost, label.HTTPWWW, label.HTTPCertificate, label.HTTPAuth, label.HTTPClientCA,
 			label.HTTPTaskCA, label.HTTPForwardAuth, label.HTTPAuthServer,
 		},
-		kept:   []string{label.VolumeRate, label.HTTPDNS}, // the secret for DNS names a server that managers call
+		kept:   []string{label.VolumeRate, label.InPlace, label.HTTPDNS}, // the secret for DNS names a server that managers call
 		admins: []string{label.Ranges, label.Egress},
 	},
 	label.OnTask: {
-		free:    []string{label.Files},
+		free:    []string{label.Files, label.Compose, label.Expose},
+		kept:    []string{label.ContainerName}, // an admin's "docker exec" goes to that name
 		checked: []string{label.API, label.OneOff, label.PreStart},
 		admins:  []string{label.Privileged, label.Devices, label.EngineSocket},
 	},
 	label.OnVolume:  {free: []string{label.Directory}},
-	label.OnNetwork: {free: []string{label.Policy}}, // the strictest default applies
+	label.OnNetwork: {free: []string{label.Policy}, admins: []string{label.EngineNetwork}}, // the strictest default applies
 }
 
 // The shortest intervals of schedules.
@@ -79,7 +81,7 @@ func (c *check) labels(on label.Place, labels, before map[string]string) {
 		old, had := before[key]
 		switch same := had && old == value; {
 		case !strings.HasPrefix(lower, "mesh.") && !strings.HasPrefix(lower, "com.docker."):
-		case key == store.StackLabel && value == c.stack:
+		case key == store.StackLabel && value == c.stack, key == label.ContainerName && strings.HasPrefix(value+"-", c.stack+"-"):
 		case slices.Contains(row.free, name), slices.Contains(row.kept, name) && same:
 		case slices.Contains(row.checked, name) && on == label.OnService:
 			if !same {

@@ -16,6 +16,15 @@ import (
 // usage counts in floating point, so that huge values do not overflow. unbounded is the number of tasks without a memory limit.
 type usage struct{ replicas, memory, unbounded float64 }
 
+func (u *usage) plus(o usage) usage {
+	return usage{u.replicas + o.replicas, u.memory + o.memory, u.unbounded + o.unbounded}
+}
+
+// beyond returns how much more u has than o.
+func (u *usage) beyond(o usage) usage {
+	return usage{max(u.replicas-o.replicas, 0), max(u.memory-o.memory, 0), max(u.unbounded-o.unbounded, 0)}
+}
+
 // add counts tasks. One that reserves several processors counts once for each, since it could otherwise fill a node.
 func (u *usage) add(t *swarm.TaskSpec, tasks int) {
 	r, n := cmp.Or(t.Resources, &swarm.ResourceRequirements{}), float64(tasks)
@@ -49,9 +58,9 @@ func (c *check) count(u *usage, s *store.Service) {
 		}
 		var one usage
 		one.add(&spec.TaskTemplate, n)
-		most = usage{max(most.replicas, one.replicas), max(most.memory, one.memory), max(most.unbounded, one.unbounded)}
+		most = most.plus(one.beyond(most))
 	}
-	*u = usage{u.replicas + most.replicas, u.memory + most.memory, u.unbounded + most.unbounded}
+	*u = u.plus(most)
 }
 
 // others returns what the other services and the one-off commands of the stack use, except for the command with a template.
@@ -77,13 +86,33 @@ func (c *check) limits(old, next *store.Service) {
 		return
 	}
 	if key := label.ScheduleConcurrency; next.Spec.Labels[key] == "allow" && (old == nil || old.Spec.Labels[key] != "allow") {
-		c.forAdmins("label %s=allow in a stack with limits", key)
+		c.refuse("label %s=allow would lift the limits of the stack: use another value", key)
 	}
 	before := c.others(nil)
 	after := before
 	c.count(&before, old)
 	c.count(&after, next)
 	c.fit(before, after)
+}
+
+// limitsOfAll is limits for the services of a deploy. They arrive in any order, so each counts with the larger of its two versions.
+func (c *check) limitsOfAll(all []*store.Service, prune bool) {
+	if !c.limited() {
+		return
+	}
+	var before, growth usage
+	if c.service = (&store.Service{}); !prune {
+		before = c.others(nil)
+	}
+	for _, s := range all {
+		var old, next usage
+		c.count(&old, c.v.Service(s.ID))
+		c.count(&next, s)
+		if growth = growth.plus(next.beyond(old)); prune {
+			before = before.plus(old)
+		}
+	}
+	c.fit(before, before.plus(growth))
 }
 
 func (c *check) roomForCommand(t *swarm.TaskSpec) {
@@ -100,15 +129,15 @@ func (c *check) roomForCommand(t *swarm.TaskSpec) {
 func (c *check) fit(before, after usage) {
 	const mib = 1 << 20
 	if limit := float64(c.granted.MaxReplicas); limit > 0 && after.replicas > max(limit, before.replicas) {
-		c.refuse("Replicas: the stack would have %.0f, and its limit is %.0f", after.replicas, limit)
-		note(&c.flags, fmt.Sprintf("--max-replicas %.0f", after.replicas))
+		text := fmt.Sprintf("Replicas: the stack would have %.0f, and its limit is %.0f", after.replicas, limit)
+		c.ask(need{text, "max-replicas", fmt.Sprintf("%.0f", after.replicas)})
 	}
 	switch limit, needed := float64(c.granted.MaxMemory), math.Ceil(after.memory/mib); {
 	case limit == 0:
 	case after.unbounded > before.unbounded:
 		c.refuse("Resources: the stack's memory is limited, so set deploy.resources.limits.memory or --limit-memory, and no unlimited swap")
 	case after.memory > max(limit, before.memory):
-		c.refuse("Resources: the stack would have %.0f MiB of memory, and its limit is %.0f MiB", needed, limit/mib)
-		note(&c.flags, fmt.Sprintf("--max-memory %.0fM", needed))
+		text := fmt.Sprintf("Resources: the stack would have %.0f MiB of memory, and its limit is %.0f MiB", needed, limit/mib)
+		c.ask(need{text, "max-memory", fmt.Sprintf("%.0fM", needed)})
 	}
 }

@@ -96,7 +96,10 @@ func (c *check) volume(m mount.Mount) {
 	}
 	for _, s := range c.v.Services() { // a privileged service may run what it finds in its volume
 		for _, o := range containerOf(&s.Spec.TaskTemplate).Mounts {
-			if s.ID != c.service.ID && o.Type == mount.TypeVolume && meet(pattern, patternOf(o.Source, s)) && (!c.owns(s) || Confined(c.v, s) != nil) {
+			if s.ID == c.service.ID || o.Type != mount.TypeVolume || !meet(pattern, patternOf(o.Source, s)) {
+				continue
+			}
+			if !c.owns(s) || !c.include(confinement(c.v, s), s.Spec.Name+", which shares a volume,") {
 				c.forAdmins("Mounts: volume %.80q, which a service with other rights uses,", m.Source)
 			}
 		}

@@ -91,14 +91,20 @@ func (c *check) names(s *swarm.ServiceSpec) {
 		if n == nil || len(added) == 0 {
 			continue
 		}
-		taken := c.namesOfOthers(n)
+		var taken []string
+		if c.owns(n) || slices.Contains(c.granted.Networks, n.ID) { // the names on other networks are not for the user to try
+			taken = c.namesOfOthers(n)
+		}
 		if c.owns(n) && len(taken) == 0 {
 			continue
 		}
 		for _, name := range added {
 			own := strings.EqualFold(name, s.Name) || covers(c.granted.Hosts, name) || !strings.ContainsAny(name, "._") ||
 				owner.CheckPrefix(c.v, c.stack, name) == nil
-			if !own || !plainPattern.MatchString(name) || slices.ContainsFunc(taken, func(o string) bool { return o != "*" && meet(o, name) }) {
+			free := plainPattern.MatchString(name) && !slices.ContainsFunc(taken, func(o string) bool { return o != "*" && meet(o, name) })
+			if host, err := ParseHost(name); !own && free && err == nil && host == name {
+				c.ungranted("Aliases or Hostname", "host", name)
+			} else if !own || !free {
 				c.refuse("Aliases or Hostname: %.80q could take the connections of others on the shared network %s: "+
 					"give the service or its alias another name, without dots and underscores, or ask an admin to deploy it once", name, n.Spec.Name)
 			}

@@ -2,40 +2,17 @@ package allow
 
 import (
 	"cmp"
-	"fmt"
 	"net/url"
 	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
-
-// autoPort grants ports whose numbers meshd chooses.
-const autoPort = "auto"
-
-func (c *check) ports(s *swarm.ServiceSpec) {
-	for _, p := range cmp.Or(s.EndpointSpec, &swarm.EndpointSpec{}).Ports {
-		port := autoPort
-		if p.PublishedPort != 0 {
-			port = fmt.Sprint(p.PublishedPort, "/", cmp.Or(p.Protocol, network.TCP))
-		}
-		if !slices.ContainsFunc(c.granted.Ports, func(g string) bool { return g == port || portsOverlap(g, port) }) {
-			c.ungranted("Ports", "port", strings.TrimSuffix(port, "/tcp"))
-		}
-	}
-}
-
-func portsOverlap(a, b string) bool {
-	x, errX := network.ParsePortRange(a)
-	y, errY := network.ParsePortRange(b)
-	return errX == nil && errY == nil && x.Proto() == y.Proto() && x.Start() <= y.End() && y.Start() <= x.End()
-}
 
 func covers(hosts []string, host string) bool {
 	return slices.Contains(hosts, host) || slices.Contains(hosts, route.Wildcard(host))
@@ -58,14 +35,18 @@ func routesOf(specs ...*swarm.ServiceSpec) (all []route.Route, hosts []string) {
 	return all, hosts
 }
 
-func (c *check) routes(s *swarm.ServiceSpec) {
-	routes, hosts := routesOf(s)
-	before, _ := routesOf(c.before)
+func (c *check) hosts(hosts []string) {
 	for _, h := range hosts {
 		if !covers(c.granted.Hosts, h) {
 			c.ungranted("label "+label.HTTPHost, "host", h)
 		}
 	}
+}
+
+func (c *check) routes(s *swarm.ServiceSpec) {
+	routes, hosts := routesOf(s)
+	before, _ := routesOf(c.before)
+	c.hosts(hosts)
 	if len(routes) == 0 || reflect.DeepEqual(routes, before) {
 		return
 	}

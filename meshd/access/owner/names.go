@@ -92,13 +92,18 @@ func ofVolumes(v *store.View, names []string) (stack string) {
 	return stack
 }
 
+// exists reports whether a stack has grants, services or users.
+func exists(v *store.View, stack string) bool {
+	return v.Stack(stack) != nil || len(v.ServicesOf(stack)) > 0 || HasUsers(v, stack)
+}
+
 // CheckPrefix returns an error unless a new name begins with that of its stack, and not with the longer name of another one.
 func CheckPrefix(v *store.View, stack, name string) error {
 	if stack == "" || !strings.HasPrefix(name, stack+"_") || len(name) > maxName {
 		return denied("the name %.200q must begin with %s_ and have at most %d characters; only an admin can use others", name, stack, maxName)
 	}
 	for other := range candidates(name) {
-		if len(other) > len(stack) && (v.Whole().Stack(other) != nil || len(v.Whole().ServicesOf(other)) > 0 || HasUsers(v.Whole(), other)) {
+		if len(other) > len(stack) && exists(v.Whole(), other) {
 			return denied("the name %s is reserved for another stack: choose one that does not begin with %s_", name, other)
 		}
 	}
@@ -122,6 +127,24 @@ func CheckName(v *store.View, stack, name string) error {
 		}
 	}
 	return nil
+}
+
+// ForNewVolume returns the stack that may create a volume, among some or, without any, among all. Of all, a_b_c is not for a stack a
+// that does not exist, which would keep the name from a later stack a_b.
+func ForNewVolume(v *store.View, stacks []string, name string) (string, error) {
+	v = v.Whole()
+	err := denied(`the name of volume %.255s must begin with that of your stack and an underscore, and have no ".old-"`, name)
+	if original(name) != name {
+		return "", err
+	}
+	for stack := range candidates(name) {
+		if slices.Contains(stacks, stack) || len(stacks) == 0 && (exists(v, stack) || strings.Count(name, "_") == 1) {
+			if err = CheckName(v, stack, name); err == nil {
+				return stack, nil
+			}
+		}
+	}
+	return "", err
 }
 
 func errTaken(stack, name string) error {
@@ -193,7 +216,7 @@ func Claim(tx *store.Tx, stack string, had, wants []string) error {
 		})
 	}
 	if full() {
-		return denied("stack %s would have more than %d volumes: ask an admin to remove some", stack, maxClaims)
+		return denied("stack %s would have more than %d volumes: remove some", stack, maxClaims)
 	}
 	maps.Copy(all, added)
 	next.Volumes = all

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"slices"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/access/owner"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -42,7 +44,7 @@ func (w write) service(e store.Event) error {
 // sameCode reports whether two specs differ at most in replicas, restarts and the versions of their files.
 func sameCode(a, b swarm.ServiceSpec) bool {
 	for _, s := range []*swarm.ServiceSpec{&a, &b} {
-		s.TaskTemplate = store.WithFileVersions(s.TaskTemplate, "")
+		s.TaskTemplate, s.Labels = store.WithFileVersions(s.TaskTemplate, ""), stopped.CopyLabels(s.Labels, nil)
 		s.Mode, s.TaskTemplate.ForceUpdate = swarm.ServiceMode{}, 0 // no update changes the kind of mode
 	}
 	encode := func(s *swarm.ServiceSpec) []byte {
@@ -113,8 +115,10 @@ func (w write) reaches(what string, uses func(*swarm.ServiceSpec) bool) error {
 			case spec == nil || !uses(spec):
 			case s.Stack() == "" || !w.user.Covers(s.Stack()):
 				return w.forAdmins("changing " + what + ", which a service outside the stack uses,")
-			case w.confined(s, spec) != nil:
-				return w.forAdmins("changing " + what + ", which the current or previous version of " + s.Spec.Name + " uses with more than its stack was granted,")
+			default:
+				if err := w.confined(s, spec); err != nil {
+					return fmt.Errorf("cannot change %s, which the current or previous version of a service uses: %w", what, err)
+				}
 			}
 		}
 	}
@@ -123,7 +127,7 @@ func (w write) reaches(what string, uses func(*swarm.ServiceSpec) bool) error {
 
 // operation lets deployers back up, restore and import their volumes, and cancel that.
 func (w write) operation(e store.Event, op *store.VolumeOp) error {
-	stack, s := owner.Of(w.v, op), w.v.ServiceByName(op.Service)
+	stack, s := w.stackOf(e, op), w.v.ServiceByName(op.Service)
 	switch {
 	case e.New == nil, op.Action == store.MoveVolumes:
 		return w.forAdmins("changing a " + string(op.Action))
@@ -136,14 +140,21 @@ func (w write) operation(e store.Event, op *store.VolumeOp) error {
 	return w.reaches("this volume", func(spec *swarm.ServiceSpec) bool { return owner.Mounts(spec, op.Volumes) })
 }
 
-// record claims the volumes of the changed services. It also writes their stack's grants, so that concurrent changes cannot pass its
-// limits together.
+// record claims new volumes, and those of the changed services. It also writes their stack's grants, so that concurrent changes
+// cannot pass its limits together.
 func (w write) record(tx *store.Tx) error {
 	had, wants := map[string][]string{}, map[string][]string{}
 	for _, e := range w.changes {
 		if s, ok := e.Object().(*store.Service); ok && s.Stack() != "" {
 			old, _ := e.Old.(*store.Service)
 			had[s.Stack()], wants[s.Stack()] = append(had[s.Stack()], owner.Mounted(old)...), append(wants[s.Stack()], owner.Mounted(s)...)
+		} else if t, ok := e.New.(*store.Spec); ok && t.Hook { // a one-off command may have further volumes
+			old := w.v.Service(t.ServiceID)
+			s := *old
+			s.Spec.TaskTemplate = t.Template
+			had[s.Stack()], wants[s.Stack()] = append(had[s.Stack()], owner.Mounted(old)...), append(wants[s.Stack()], owner.Mounted(&s)...)
+		} else if op, ok := e.New.(*store.VolumeOp); ok && owner.Of(w.v, op) == "" { // it creates a volume
+			wants[w.stackOf(e, op)] = op.Volumes
 		}
 	}
 	for stack := range wants {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/time/rate"
 
 	"github.com/meshd/meshd/orchestrator/store"
@@ -34,14 +36,16 @@ type connection struct {
 	transport *http.Transport
 	posts     *rate.Limiter
 
-	mu    sync.Mutex // held during a GET request
+	mu    sync.Mutex // held during a request for the cache
 	cache map[string]document
 }
 
 type document struct {
-	body []byte
-	err  error
-	time time.Time
+	status      int
+	contentType string
+	body        []byte
+	err         error
+	time        time.Time
 }
 
 func newConnection(t *store.Trust) *connection {
@@ -56,39 +60,66 @@ func newConnection(t *store.Trust) *connection {
 	}
 }
 
-// send also returns the body if the status is an error.
-func (c *connection) send(r *http.Request) ([]byte, error) {
+// through returns a context with which go-oidc and oauth2 use a transport.
+func through(ctx context.Context, t http.RoundTripper) context.Context {
+	return oidc.ClientContext(ctx, &http.Client{Transport: t})
+}
+
+// send returns an error for a status only after a GET request. Other responses have the reason in their body.
+func (c *connection) send(r *http.Request) document {
 	if !secure(r.URL.String()) || r.URL.Scheme != "https" && !strings.HasPrefix(c.issuer, "http:") {
-		return nil, fmt.Errorf("%q does not use TLS", r.URL.Redacted())
+		return document{err: fmt.Errorf("%q does not use TLS", r.URL.Redacted())}
 	}
 	// A client that disconnects must not leave a failure in the cache.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), requestTimeout)
 	defer cancel()
-	res, err := c.transport.RoundTrip(r.WithContext(ctx))
+	r = r.Clone(ctx)
+	if r.Method == http.MethodPost {
+		r.Header.Set("Accept", "application/json")
+	}
+	res, err := c.transport.RoundTrip(r)
 	if err != nil {
-		return nil, err
+		return document{err: err}
 	}
 	defer res.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponse))
-	if res.StatusCode != http.StatusOK {
-		err = fmt.Errorf("status %d", res.StatusCode)
+	d := document{status: res.StatusCode}
+	d.body, d.err = io.ReadAll(io.LimitReader(res.Body, maxResponse))
+	if r.Method == http.MethodGet { // oauth2 would take JSON in text/plain for a form
+		if d.contentType = res.Header.Get("Content-Type"); d.status != http.StatusOK {
+			d.err = fmt.Errorf("status %d", d.status)
+		}
 	}
-	return body, err
+	return d
 }
 
-// RoundTrip serves the GET requests of go-oidc. By itself, that would fetch the keys for each bad signature, and keep a revoked key until then.
-func (c *connection) RoundTrip(r *http.Request) (*http.Response, error) {
+// cached returns settings or keys. By itself, go-oidc would fetch the keys for each bad signature, and keep a revoked key until then.
+func (c *connection) cached(r *http.Request) document {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.cache, func(_ string, d document) bool { return time.Since(d.time) > cacheTime })
 	d, found := c.cache[r.URL.String()]
 	if !found {
-		d.body, d.err = c.send(r)
+		d = c.send(r)
 		d.time = time.Now()
 		c.cache[r.URL.String()] = d
+	}
+	return d
+}
+
+// RoundTrip serves the requests of go-oidc and oauth2.
+func (c *connection) RoundTrip(r *http.Request) (*http.Response, error) {
+	var d document
+	switch {
+	case r.Method == http.MethodPost && !c.posts.Allow():
+		d.err = errors.New("too many logins; try again in a moment")
+	case r.Method == http.MethodPost, r.Header.Get("Authorization") != "": // the response is about one person
+		d = c.send(r)
+	default:
+		d = c.cached(r)
 	}
 	if d.err != nil {
 		return nil, d.err
 	}
-	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(bytes.NewReader(d.body))}, nil
+	header := http.Header{"Content-Type": {d.contentType}}
+	return &http.Response{StatusCode: d.status, Header: header, Body: io.NopCloser(bytes.NewReader(d.body))}, nil
 }

@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -26,11 +23,6 @@ type Issuers struct {
 	connections sync.Map // by URL and CA
 }
 
-// Pending is the error of a device flow that still waits for the person.
-type Pending string
-
-func (p Pending) Error() string { return string(p) }
-
 // issuer is an issuer with its current settings.
 type issuer struct {
 	*oidc.Provider
@@ -45,7 +37,7 @@ func unavailable(t *store.Trust, cause any) error {
 }
 
 func discover(ctx context.Context, t *store.Trust, c *connection) (*issuer, error) {
-	p, err := oidc.NewProvider(oidc.ClientContext(ctx, &http.Client{Transport: c}), t.Issuer)
+	p, err := oidc.NewProvider(through(ctx, c), t.Issuer)
 	if err != nil {
 		return nil, unavailable(t, err)
 	}
@@ -61,45 +53,25 @@ func Check(ctx context.Context, t *store.Trust) (err error) {
 	return err
 }
 
-func (s *Issuers) find(ctx context.Context, trusts []*store.Trust, address string, forPeople bool) (*issuer, error) {
-	for _, t := range trusts {
-		if t.Issuer == address && (!forPeople || t.Type == report.TrustOIDC) {
-			c, _ := s.connections.LoadOrStore([2]string{t.Issuer, t.CA}, newConnection(t))
-			return discover(ctx, t, c.(*connection))
-		}
+// find returns an issuer with the first trust in it. If there are types, the trust has the earliest of them that exists.
+func (s *Issuers) find(ctx context.Context, trusts []*store.Trust, address string, types ...string) (*issuer, error) {
+	trusts = slices.DeleteFunc(slices.Clone(trusts), func(t *store.Trust) bool {
+		return t.Issuer != address || types != nil && !slices.Contains(types, t.Type)
+	})
+	if len(trusts) == 0 {
+		return nil, refusal(`the cluster does not trust the issuer %.200q. An admin adds it with "meshctl access trust"`, address)
 	}
-	return nil, refusal(`the cluster does not trust the issuer %.200q. An admin adds it with "meshctl access trust"`, address)
+	t := slices.MinFunc(trusts, func(a, b *store.Trust) int { return slices.Index(types, a.Type) - slices.Index(types, b.Type) })
+	c, _ := s.connections.LoadOrStore([2]string{t.Issuer, t.CA}, newConnection(t))
+	return discover(ctx, t, c.(*connection))
 }
 
-// post sends a form as the trust's client. The package oauth2 cannot poll only once, and starts a device flow without the secret.
-func (i *issuer) post(ctx context.Context, endpoint string, form url.Values, out any) error {
-	if !i.conn.posts.Allow() {
-		return unavailable(i.trust, "too many logins; try again in a moment")
+// client returns an issuer with the client for a person's login.
+func (s *Issuers) client(ctx context.Context, trusts []*store.Trust, address string, device bool) (*issuer, error) {
+	if device {
+		return s.find(ctx, trusts, address, report.TrustDevice, report.TrustOIDC)
 	}
-	id, secret := i.trust.ClientID, i.trust.ClientSecret
-	form.Set("client_id", id)
-	if secret != "" && len(i.Methods) > 0 && !slices.Contains(i.Methods, "client_secret_basic") {
-		form.Set("client_secret", secret)
-	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, endpoint, strings.NewReader(form.Encode()))
-	if err != nil {
-		return unavailable(i.trust, err)
-	}
-	r.Header = http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Accept": {"application/json"}}
-	if secret != "" && !form.Has("client_secret") {
-		r.SetBasicAuth(url.QueryEscape(id), url.QueryEscape(secret))
-	}
-	body, err := i.conn.send(r)
-	var failure struct{ Error string }
-	switch err = cmp.Or(err, json.Unmarshal(body, &failure), json.Unmarshal(body, out)); {
-	case failure.Error == "authorization_pending", failure.Error == "slow_down":
-		return Pending(failure.Error)
-	case failure.Error != "":
-		return refusal("the issuer has refused the login: %.100q", failure.Error)
-	case err != nil:
-		return unavailable(i.trust, err)
-	}
-	return nil
+	return s.find(ctx, trusts, address, report.TrustOIDC, report.TrustDevice)
 }
 
 // scopes returns those that the issuer's trusts need. Some issuers refuse a scope that they do not know.
@@ -123,7 +95,7 @@ func (i *issuer) scopes(trusts []*store.Trust) []string {
 // Start begins the login of a person.
 func (s *Issuers) Start(ctx context.Context, trusts []*store.Trust, req report.StartLogin) (report.StartedLogin, error) {
 	out := report.StartedLogin{Login: report.Login{Issuer: req.Issuer, RedirectURL: req.RedirectURL}}
-	i, err := s.find(ctx, trusts, req.Issuer, true)
+	i, err := s.client(ctx, trusts, req.Issuer, req.RedirectURL == "")
 	if err != nil {
 		return out, err
 	}
@@ -131,49 +103,57 @@ func (s *Issuers) Start(ctx context.Context, trusts []*store.Trust, req report.S
 	if req.RedirectURL != "" {
 		out.State, out.Login.Verifier = rand.Text(), oauth2.GenerateVerifier()
 		out.URL = config.AuthCodeURL(out.State, oauth2.S256ChallengeOption(out.Login.Verifier), oidc.Nonce(hash(out.Login.Verifier)))
-	} else if endpoint := config.Endpoint.DeviceAuthURL; endpoint != "" {
-		var d oauth2.DeviceAuthResponse
-		err = i.post(ctx, endpoint, url.Values{"scope": {strings.Join(config.Scopes, " ")}}, &d)
+	} else if config.Endpoint.DeviceAuthURL != "" {
+		var pkce []oauth2.AuthCodeOption
+		if req.Issuer != google { // it documents no PKCE for devices, and refuses a verifier that it does not expect
+			out.Login.Verifier = oauth2.GenerateVerifier()
+			pkce = append(pkce, oauth2.S256ChallengeOption(out.Login.Verifier))
+		}
+		d, err := i.startDevice(ctx, config, pkce...)
+		if err != nil {
+			return out, err
+		}
 		out.URL, out.UserCode, out.Login.DeviceCode = cmp.Or(d.VerificationURIComplete, d.VerificationURI), d.UserCode, d.DeviceCode
 		out.Interval = time.Duration(cmp.Or(d.Interval, 5)) * time.Second
 	}
-	if err == nil && !secure(out.URL) {
+	if !secure(out.URL) {
 		err = errdefs.ErrInvalidArgument.WithMessage("the issuer does not offer this way to log in")
 	}
 	return out, err
 }
 
-// redeem returns the ID token for a code.
-func (s *Issuers) redeem(ctx context.Context, trusts []*store.Trust, req report.Login) (string, error) {
-	form := url.Values{"grant_type": {"authorization_code"}, "code": {req.Code}, "code_verifier": {req.Verifier}, "redirect_uri": {req.RedirectURL}}
+// redeem returns the tokens for a code.
+func (s *Issuers) redeem(ctx context.Context, trusts []*store.Trust, req report.Login) (*oauth2.Token, error) {
+	form := url.Values{"grant_type": {"authorization_code"}, "code": {req.Code}, "redirect_uri": {req.RedirectURL}}
 	if req.DeviceCode != "" {
 		form = url.Values{"grant_type": {"urn:ietf:params:oauth:grant-type:device_code"}, "device_code": {req.DeviceCode}}
 	} else if req.Code == "" || req.Verifier == "" {
-		return "", refusal("a login needs an ID token, or a code with its verifier")
+		return nil, refusal("a login needs an ID token, or a code with its verifier")
 	}
-	i, err := s.find(ctx, trusts, req.Issuer, true)
+	if req.Verifier != "" {
+		form.Set("code_verifier", req.Verifier)
+	}
+	i, err := s.client(ctx, trusts, req.Issuer, req.DeviceCode != "")
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	var out struct {
-		Token string `json:"id_token"`
-	}
-	err = i.post(ctx, i.Endpoint().TokenURL, form, &out)
-	return out.Token, err
+	return i.grant(ctx, form)
 }
 
 // Verify returns the token of a login if a trusted issuer has signed it and it has not expired. Match checks the audience.
 func (s *Issuers) Verify(ctx context.Context, trusts []*store.Trust, req report.Login) (_ *Token, err error) {
+	var tokens *oauth2.Token
 	if req.IDToken == "" {
-		if req.IDToken, err = s.redeem(ctx, trusts, req); err != nil {
+		if tokens, err = s.redeem(ctx, trusts, req); err != nil {
 			return nil, err
 		}
+		req.IDToken, _ = tokens.Extra("id_token").(string)
 	}
 	t, err := parse(req.IDToken)
 	if err != nil {
 		return nil, err
 	}
-	i, err := s.find(ctx, trusts, cmp.Or(req.Issuer, t.Issuer), false)
+	i, err := s.find(ctx, trusts, cmp.Or(req.Issuer, t.Issuer))
 	if err != nil {
 		return nil, err
 	}
@@ -186,5 +166,12 @@ func (s *Issuers) Verify(ctx context.Context, trusts []*store.Trust, req report.
 		return nil, refusal("the code belongs to another login")
 	}
 	t.Issuer, t.Expires = i.trust.Issuer, verified.Expiry
+	// Without UserInfo, the token's own claims may still match a trust.
+	if tokens != nil && i.UserInfoEndpoint() != "" && t.incomplete(trusts) {
+		var info claims
+		if info, t.infoError = i.userInfo(ctx, tokens, t.Subject); t.infoError == nil && info != nil {
+			t.complete(info)
+		}
+	}
 	return t, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -24,7 +25,18 @@ type Token struct {
 	// ID is the same for all encodings and signatures of the token.
 	ID, Issuer, Subject string
 	Expires             time.Time
-	claims              map[string]any
+	claims              claims
+	// infoError says why UserInfo has added no claims.
+	infoError error
+}
+
+type claims map[string]any
+
+// UnmarshalJSON keeps the digits of numbers.
+func (c *claims) UnmarshalJSON(data []byte) error {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.UseNumber()
+	return d.Decode((*map[string]any)(c))
 }
 
 func refusal(format string, args ...any) error {
@@ -39,9 +51,7 @@ func parse(raw string) (*Token, error) {
 	_, rest, _ := strings.Cut(raw, ".")
 	encoded, _, _ := strings.Cut(rest, ".")
 	payload, err := base64.RawURLEncoding.DecodeString(encoded)
-	d := json.NewDecoder(bytes.NewReader(payload))
-	d.UseNumber()
-	if err != nil || d.Decode(&t.claims) != nil {
+	if err != nil || json.Unmarshal(payload, &t.claims) != nil {
 		return nil, refusal("this is not an ID token of OpenID Connect")
 	}
 	t.Issuer, t.Subject = t.text("iss"), t.text("sub")
@@ -49,14 +59,11 @@ func parse(raw string) (*Token, error) {
 	return &t, nil
 }
 
-// values returns the values of a claim, which may be a list. An e-mail address only counts if the issuer has verified it.
-func (t *Token) values(name string) (out []string) {
-	if name == "email" && t.text("email_verified") != "true" {
-		return nil
-	}
-	list, ok := t.claims[name].([]any)
+// values returns the values of a claim, which may be a list.
+func (c claims) values(name string) (out []string) {
+	list, ok := c[name].([]any)
 	if !ok {
-		list = []any{t.claims[name]}
+		list = []any{c[name]}
 	}
 	for _, v := range list {
 		switch v.(type) {
@@ -65,6 +72,16 @@ func (t *Token) values(name string) (out []string) {
 		}
 	}
 	return out
+}
+
+func (c claims) text(name string) string { return strings.Join(c.values(name), ",") }
+
+// values returns those of the claims, but email_verified is always true or false.
+func (t *Token) values(name string) []string {
+	if name == "email_verified" {
+		return []string{fmt.Sprint(t.verified())}
+	}
+	return t.claims.values(name)
 }
 
 func (t *Token) text(name string) string { return strings.Join(t.values(name), ",") }
@@ -106,6 +123,9 @@ func (t *Token) mismatch(trust *store.Trust, cluster string) (string, int) {
 		names = slices.Concat([]string{f.repository}, f.ids, []string{"ref_type", "ref"}, names)
 	}
 	for i, name := range names {
+		if name == "email" && t.doubt(trust) != "" {
+			return t.doubt(trust), i + 2 // it says more than another trust's rule for addresses
+		}
 		if patterns := trust.Claims[name]; t.text(name) == "" || patterns != nil && !t.matches(name, patterns, name == "email" || name == f.repository) {
 			return name, i + 1
 		}
@@ -115,7 +135,7 @@ func (t *Token) mismatch(trust *store.Trust, cluster string) (string, int) {
 
 // Match returns the trusts that accept the token, with the highest role first. An error quotes the token, but no trust.
 func (t *Token) Match(trusts []*store.Trust, cluster string) (found []*store.Trust, _ error) {
-	claim, best := "iss", -1
+	claim, best, advice := "iss", -1, `An admin sees the rules with "meshctl access ls"`
 	for _, trust := range trusts {
 		if trust.Issuer != t.Issuer {
 			continue
@@ -123,14 +143,13 @@ func (t *Token) Match(trusts []*store.Trust, cluster string) (found []*store.Tru
 		if name, n := t.mismatch(trust, cluster); name == "" {
 			found = append(found, trust)
 		} else if n > best {
-			claim, best = name, n
+			if claim, best = name, n; report.ForPeople(trust.Type) {
+				advice = t.advise(claim)
+			}
 		}
 	}
 	if found == nil {
-		if claim == "email" && t.text(claim) == "" {
-			claim = "email_verified"
-		}
-		return nil, refusal(`no trust accepts the token's claim %s=%.200q. An admin sees the rules with "meshctl access ls"`, claim, t.text(claim))
+		return nil, refusal("no trust accepts the token's claim %s=%.200q. %s", claim, t.text(claim), advice)
 	}
 	slices.SortFunc(found, func(a, b *store.Trust) int {
 		switch {
@@ -158,7 +177,7 @@ func (t *Token) Pin(trust *store.Trust) map[string][]string {
 // User returns the name of the token's holder. A name that people choose themselves gets the trust's as a prefix.
 func (t *Token) User(trust *store.Trust) string {
 	name := t.text("email")
-	if !strings.Contains(name, "@") {
+	if !t.verified() || !strings.Contains(name, "@") {
 		name = trust.Name + ":" + cmp.Or(t.text(cmp.Or(forges[trust.Type].actor, "preferred_username")), t.Subject)
 	}
 	return fmt.Sprintf("%.128s", regexp.MustCompile(`[^\pL\pN@.:+_-]`).ReplaceAllString(name, "_"))

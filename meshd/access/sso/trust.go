@@ -60,7 +60,7 @@ func NewTrust(req report.AddTrust) (*store.Trust, error) {
 		return nil, errors.New("--issuer-ca needs certificates in PEM")
 	case t.Lifetime < time.Minute || t.Lifetime > 24*time.Hour:
 		return nil, errors.New("--lifetime must be between 1m and 24h")
-	case t.Type == report.TrustOIDC:
+	case report.ForPeople(t.Type):
 	case !forJobs:
 		return nil, fmt.Errorf("unknown type of trust %q", t.Type)
 	case len(repository) != 1 || !validRepository(repository[0]):
@@ -85,7 +85,7 @@ func checkClaims(claims map[string][]string) error {
 		if name == "" || len(values) == 0 || slices.Contains(values, "") {
 			return fmt.Errorf("the claim %q needs a name and a value", name)
 		}
-		everybody := slices.Contains([]string{"iss", "aud", "azp", "email_verified"}, name)
+		everybody := slices.Contains([]string{"iss", "aud", "azp", "email_verified", "xms_edov"}, name)
 		for _, value := range values {
 			if _, domain, _ := strings.Cut(value, "@"); name == "email" && (domain == "" || value[0] == '@' || strings.ContainsAny(domain, "*@, ")) {
 				return fmt.Errorf("%q is neither an e-mail address nor a pattern such as *@example.com", value)

@@ -18,8 +18,10 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -77,6 +79,20 @@ func (h *Handlers) swarmJoin(w http.ResponseWriter, r *http.Request) error {
 		if errors.Is(err, context.DeadlineExceeded) && member.InSwarm(h.Node.Status().State) {
 			return fault.New(http.StatusServiceUnavailable, textJoinTimeout)
 		}
+		return err
+	}
+	return wire.ReplyOK(w)
+}
+
+func (h *Handlers) swarmReconnect(w http.ResponseWriter, r *http.Request) error {
+	var req report.ReconnectRequest
+	if err := wire.DecodeBody(w, r, &req); err != nil {
+		return err
+	}
+	if h.Reconnect == nil {
+		return fault.New(http.StatusNotImplemented, "this daemon cannot reconnect")
+	}
+	if err := h.Reconnect(r.Context(), req); err != nil {
 		return err
 	}
 	return wire.ReplyOK(w)
@@ -198,6 +214,11 @@ func rotateToken(token string) string {
 // zero means "unchanged".
 func mergeSwarmSpec(old, spec swarm.Spec) swarm.Spec {
 	spec.Name = old.Name
+	for _, l := range []string{label.LogLimit, label.BackupPassword} { // some clients drop the labels
+		if value := cmp.Or(spec.Labels[l], old.Labels[l]); value != "" {
+			spec.Labels[l] = value
+		}
+	}
 	spec.Raft.ElectionTick = cmp.Or(spec.Raft.ElectionTick, old.Raft.ElectionTick)
 	spec.Raft.HeartbeatTick = cmp.Or(spec.Raft.HeartbeatTick, old.Raft.HeartbeatTick)
 	spec.CAConfig.NodeCertExpiry = cmp.Or(spec.CAConfig.NodeCertExpiry, old.CAConfig.NodeCertExpiry)

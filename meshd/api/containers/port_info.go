@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/meshd/meshd/meshd/api/engine"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -24,7 +25,7 @@ import (
 type portInfo struct {
 	exposed  []string // such as 80/tcp
 	bindings map[string][]binding
-	// published is set for tasks whose service publishes ports in mode ingress.
+	// published is set for tasks whose service publishes ports in mode ingress. Those of projects hide that network, which Traefik might choose.
 	published bool
 }
 
@@ -33,7 +34,10 @@ type binding struct{ HostIp, HostPort string } //nolint:revive,staticcheck // th
 // readPortInfo returns the ports from the inspection of a container.
 func readPortInfo(inspected []byte) (f portInfo, err error) {
 	var c struct {
-		Config          struct{ ExposedPorts map[string]struct{} }
+		Config struct {
+			ExposedPorts map[string]struct{}
+			Labels       map[string]string
+		}
 		HostConfig      struct{ PortBindings map[string][]binding }
 		NetworkSettings struct {
 			Networks map[string]struct{ DriverOpts map[string]string }
@@ -44,7 +48,7 @@ func readPortInfo(inspected []byte) (f portInfo, err error) {
 	}
 	f.exposed, f.bindings = slices.Sorted(maps.Keys(c.Config.ExposedPorts)), c.HostConfig.PortBindings
 	for _, n := range c.NetworkSettings.Networks {
-		f.published = f.published || n.DriverOpts[netopt.Ingress] != ""
+		f.published = f.published || n.DriverOpts[netopt.Ingress] != "" && c.Config.Labels[label.Compose] == ""
 	}
 	return f, nil
 }

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -37,6 +38,7 @@ type Handlers struct {
 	Node         member.Node
 	Examiner     Examiner
 	TryContainer func(context.Context) ([]doctor.Finding, error)
+	WhySilent    func(ctx context.Context, nodeID string, dataAddr netip.Addr) (why, advice string)
 	Proxy        httpproxy.Handlers
 	Ports        spec.NodePorts
 	// Concurrent requests share the results of these. fullExaminations start a container on every node.
@@ -83,7 +85,8 @@ func (h *Handlers) examineAll(w http.ResponseWriter, r *http.Request) error {
 	reports, err := shared.Do(r.Context(), func(ctx context.Context) (doctor.Reports, error) {
 		if !manager {
 			report := h.examineWithContainer(ctx)
-			return doctor.Reports{Reports: []doctor.Report{report}, Cluster: append(h.membershipFindings(report), h.httpsFindings(ctx)...)}, nil
+			cluster := slices.Concat(h.silentPeers(ctx, nil, nil), h.membershipFindings(report), h.httpsFindings(ctx))
+			return doctor.Reports{Reports: []doctor.Report{report}, Cluster: cluster}, nil
 		}
 		return h.examineCluster(ctx, c, all), nil
 	})
@@ -130,7 +133,23 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	}
 	containers := <-containerTrials
 	containers.addTo(reports)
-	return doctor.Reports{Reports: reports, Cluster: slices.Concat(h.clusterFindings(ctx, c, nodes, reports), connections, containers.summary())}
+	reports = h.withOwnReport(ctx, reports)
+	cluster := h.clusterFindings(ctx, c, nodes, reports)
+	return doctor.Reports{Reports: reports, Cluster: slices.Concat(cluster, h.silentPeers(ctx, nodes, reports), connections, containers.summary())}
+}
+
+// withOwnReport examines this machine directly if it has sent no report. A manager asks even itself through a session, which needs a valid
+// certificate, and after a restart a quorum.
+func (h *Handlers) withOwnReport(ctx context.Context, reports []doctor.Report) []doctor.Report {
+	i := slices.IndexFunc(reports, func(r doctor.Report) bool { return r.Node == h.Node.Status().NodeID })
+	switch {
+	case h.Examiner == nil:
+	case i < 0:
+		return append(reports, h.Examiner.Examine(ctx))
+	case reports[i].Error != "":
+		reports[i] = h.Examiner.Examine(ctx)
+	}
+	return reports
 }
 
 // maxFullReports is the maximum number of nodes for which reports also contain working connections.

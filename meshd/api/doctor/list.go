@@ -41,6 +41,9 @@ func (h *Handlers) clusterFindings(ctx context.Context, c member.Control, nodes 
 	var l list
 	var level store.Level
 	c.Store().View(func(v *store.View) { l, level = list(problems.Show(v, hasLeader, "")), v.Level() })
+	l = slices.DeleteFunc(l, func(p report.OpenProblem) bool { // the node has just repeated that check, and has the advice
+		return p.Reason == string(store.MachineFault) && p.SilencedUntil.IsZero()
+	})
 	for _, p := range l {
 		out = append(out, findingOf(p))
 	}

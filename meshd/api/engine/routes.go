@@ -16,6 +16,5 @@ func (e *Engine) Routes() []wire.Route {
 		wire.NewRoute(post, "/volumes/create", e.volumeCreate, access.Administer),
 		wire.NewRoute(post, "/volumes/prune", e.volumePrune, access.Administer),
 		wire.NewRoute(http.MethodPut, "/volumes/**", clusterVolume, access.Administer),
-		wire.NewRoute(http.MethodDelete, "/volumes/*", e.volumeRemove, access.Administer),
 	}
 }

@@ -33,8 +33,8 @@ func (e *Engine) IsTask(ctx context.Context, c Container) bool {
 	return err != nil || image.Config.Labels[netopt.Task] != task
 }
 
-// CheckTaskRequest returns an error unless a request runs a command in the container of a task, or inspects or removes a volume.
-// The request's path must be clean.
+// CheckTaskRequest returns an error unless a request runs a command in the container of a task, reads its log, copies its files, or
+// inspects or removes a volume. The request's path must be clean.
 func (e *Engine) CheckTaskRequest(r *http.Request) error {
 	_, rest, _ := wire.SplitVersion(r.URL.Path)
 	parts := strings.Split(rest, "/")[1:]
@@ -46,7 +46,7 @@ func (e *Engine) CheckTaskRequest(r *http.Request) error {
 	}
 	container, oneOff := parts[1], false
 	switch r.Method + " " + parts[0] + " " + parts[2] {
-	case "GET containers json", "POST containers exec":
+	case "GET containers json", "POST containers exec", "GET containers logs", "HEAD containers archive", "GET containers archive", "PUT containers archive":
 	case "POST containers attach", "POST containers wait", "POST containers resize", "POST containers kill":
 		oneOff = true
 	case "GET exec json", "POST exec start", "POST exec resize":

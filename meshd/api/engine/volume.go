@@ -44,8 +44,8 @@ type Custodian interface {
 	GiveUpVolume(ctx context.Context, name string, remove func() bool) bool
 }
 
-// volumeRemove tells the cluster that the tasks of a volume may start afresh. That holds also if the volume is already gone.
-func (e *Engine) volumeRemove(w http.ResponseWriter, r *http.Request) (err error) {
+// RemoveVolume tells the cluster that the tasks of a volume may start afresh. That holds also if the volume is already gone.
+func (e *Engine) RemoveVolume(w http.ResponseWriter, r *http.Request) (err error) {
 	name := path.Base(r.URL.Path)
 	if e.Custodian == nil || volumes.Anonymous(name) {
 		return e.Forward(w, r)

@@ -1,5 +1,5 @@
-// Package enter checks the requests by which deployers reach into tasks. A node sees only the manager that passes a request on, and may be
-// of an earlier version, so the manager checks each target.
+// Package enter checks the requests by which deployers reach tasks and volumes. A node sees only the manager that passes a request on, and
+// may be of an earlier version, so the manager checks each target.
 //
 // This package is internal to meshd. Other modules should not import it.
 package enter
@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/allow"
+	"github.com/meshd/meshd/meshd/access/scope"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -23,7 +24,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
-// Request is a restricted user's request for the container or the exec in PathValue("id").
+// Request is a restricted user's request for the container, the exec or the volume in PathValue("id").
 type Request struct {
 	*http.Request
 	Writer  http.ResponseWriter
@@ -38,6 +39,14 @@ type Check func(Request) (body any, err error)
 // Container is the Check for any container that the user may enter.
 func Container(r Request) (any, error) {
 	_, err := r.taskOf(r.PathValue("id"))
+	return nil, err
+}
+
+// Volume is the Check for inspecting and removing a volume.
+func Volume(r Request) (_ any, err error) {
+	r.Control.Store().View(func(v *store.View) {
+		err = scope.Volume(v, access.UserOf(r.Context()), r.PathValue("id"), r.Engine.Host, r.Method == http.MethodDelete)
+	})
 	return nil, err
 }
 

@@ -109,7 +109,7 @@ func healthyTasks(v *store.View, name string, u access.User) (*store.Service, []
 		}
 		exists = true // scaling down leaves gaps between slots
 		n := v.Node(t.NodeID)
-		if !s.Asleep() && t.Status.State == swarm.TaskStateRunning && tasklife.Wanted(t) && n != nil && n.Status.State != swarm.NodeStateDown {
+		if !s.Asleep() && tasklife.Serves(t) && tasklife.Wanted(t) && n != nil && n.Status.State != swarm.NodeStateDown {
 			out = append(out, task{t.ID, lookup.TaskName(v, t), t.Slot, n})
 		}
 	}

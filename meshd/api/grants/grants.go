@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/allow"
@@ -110,8 +109,8 @@ func apply(v *store.View, s *store.Stack, req report.ChangeGrants) error {
 			case req.Remove && !slices.Contains(*list, value):
 				return fault.Invalid(`stack %s has no grant %.80q; "meshctl access grant %[1]s" lists them`, s.Name, text)
 			}
-			// A path replaces the same one with another mode.
-			*list = slices.DeleteFunc(slices.Clone(*list), func(o string) bool { return strings.TrimSuffix(o, ":ro") == strings.TrimSuffix(value, ":ro") })
+			// A path replaces the same one with another mode, and a port the same one with other addresses.
+			*list = slices.DeleteFunc(slices.Clone(*list), func(o string) bool { return allow.Widest(o) == allow.Widest(value) })
 			if !req.Remove {
 				*list = append(*list, value)
 			}

@@ -16,6 +16,8 @@ import (
 	"github.com/meshd/meshd/meshd/api/pinning"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/images/sources"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Handlers handles requests about images.
@@ -28,7 +30,10 @@ type Handlers struct {
 
 // Routes returns the routes of all handlers.
 func (h Handlers) Routes() []wire.Route {
-	routes := []wire.Route{wire.NewRoute(http.MethodPost, report.PinPath, member.OnManager(h.Node, h.pin), access.Deploy)}
+	routes := []wire.Route{
+		wire.NewRoute(http.MethodPost, report.PinPath, member.OnManager(h.Node, h.pin), access.Deploy),
+		wire.NewRoute(http.MethodGet, report.PinPath, member.OnManager(h.Node, named(pinned)), access.Deploy),
+	}
 	if h.Store == nil {
 		return routes
 	}
@@ -63,6 +68,19 @@ func (h Handlers) pin(w http.ResponseWriter, r *http.Request, c member.Control) 
 		return err
 	}
 	wire.Reply(w, http.StatusOK, refs)
+	return nil
+}
+
+// pinned returns the reference of the image that was last pinned under a name, or "" if no node has it or a registry's has replaced it.
+func pinned(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	n, ref := sources.Parse(r.URL.Query().Get("name")), ""
+	c.Store().View(func(v *store.View) {
+		o, s := sources.Tags(v)[n.Tagged()], pinning.FromRegistry(v, n)
+		if o != nil && len(sources.Available(v, o)) > 0 && (s == nil || o.Tags[n.Tag].At.After(s.UpdatedAt)) {
+			ref = n.Tagged() + "@" + o.Digest
+		}
+	})
+	wire.Reply(w, http.StatusOK, ref)
 	return nil
 }
 

@@ -85,6 +85,8 @@ type Control interface {
 	Nodes() http.RoundTripper
 	// Wake starts a service if it sleeps, and keeps it awake for at least sleep.Lease. It does not wait for the tasks, and checks no right.
 	Wake(ctx context.Context, serviceID, cause string) error
+	// WhyAwake returns why services with label.Idle have not fallen asleep, as far as the leader tells. It checks no right.
+	WhyAwake(ctx context.Context, serviceIDs []string) map[string]string
 }
 
 // InSwarm reports whether a node in this state belongs to a swarm.

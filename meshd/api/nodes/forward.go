@@ -69,6 +69,10 @@ func ForwardRoutes(n member.Node) []wire.Route {
 		wire.NewRoute(post, nodesPrefix+"*/exec/*/start", pass(enter.StartExec), access.Deploy),
 		wire.NewRoute(post, nodesPrefix+"*/exec/*/resize", pass(enter.Exec), access.Deploy),
 		wire.NewRoute(get, nodesPrefix+"*/exec/*/json", pass(enter.Exec), access.Deploy),
+		wire.NewRoute(get, nodesPrefix+"*/volumes/*", pass(enter.Volume), access.Deploy),
+		wire.NewRoute(http.MethodDelete, nodesPrefix+"*/volumes/*", pass(enter.Volume), access.Deploy),
+		wire.NewRoute(http.MethodHead, nodesPrefix+"*/containers/*/archive", withoutTarget, access.Administer),
+		wire.NewRoute(http.MethodPut, nodesPrefix+"*/containers/*/archive", withoutTarget, access.Administer),
 		wire.NewRoute(get, nodesPrefix+"*/**", withoutTarget, access.Administer),
 		wire.NewRoute(post, nodesPrefix+"*/**", withoutTarget, access.Administer),
 		wire.NewRoute(http.MethodDelete, nodesPrefix+"*/**", withoutTarget, access.Administer),
@@ -142,7 +146,7 @@ func forward(w http.ResponseWriter, r *http.Request, c member.Control, node *sto
 				res.Header.Del(name)
 			}
 			res.Header.Del(audit.Object) // a node must not write into this one's audit log
-			return nil
+			return qualifyExec(r, res, node.ID)
 		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			wire.ReplyError(w, fault.New(http.StatusServiceUnavailable, "node %s: %v", node.Hostname(), err))

@@ -15,7 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images/registries"
 	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // chooseRegistry returns the choice for a tag that its registry has. It warns if the user may have meant another image.
@@ -133,7 +133,7 @@ func FromRegistry(v *store.View, n sources.Name) (last *store.Service) {
 func runsUnpinned(v *store.View, n sources.Name) bool {
 	return slices.ContainsFunc(v.Services(), func(s *store.Service) bool {
 		return sources.Parse(sources.ImageOf(&s.Spec.TaskTemplate)) == n && slices.ContainsFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
-			return t.Status.State == swarm.TaskStateRunning && !strings.HasPrefix(t.Status.Err, tasklife.LocalImage)
+			return t.Status.State == swarm.TaskStateRunning && !t.Why().Has(reasons.LocalImage)
 		})
 	})
 }

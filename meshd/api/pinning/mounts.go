@@ -11,8 +11,10 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/orchestrator/images/sources"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
@@ -25,6 +27,9 @@ const maxDeclared = 1000
 // MountWarnings returns warnings about mounts that miss the volumes of a service's image. If this manager lacks the image, only the status
 // of the tasks tells.
 func (p *Pinner) MountWarnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out []string) {
+	if label.InProject(s.TaskTemplate.ContainerSpec) { // it keeps all volumes
+		return nil
+	}
 	var warned, checked bool // by the nodes
 	c.Store().View(func(v *store.View) {
 		stored := v.ServiceByName(s.Name)
@@ -33,7 +38,7 @@ func (p *Pinner) MountWarnings(ctx context.Context, c member.Control, s *swarm.S
 		}
 		for _, t := range v.TasksOfService(stored.ID) {
 			if t.Status.State == swarm.TaskStateRunning {
-				warned = warned || strings.HasPrefix(t.Status.Message, unmounted.Started)
+				warned = warned || t.Why().Has(reasons.Unmounted)
 				checked = checked || t.SpecVersion == stored.SpecVersion
 			}
 		}

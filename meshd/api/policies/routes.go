@@ -28,7 +28,7 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/stack/*", member.OnManager(h.Node, stackDefault), access.Deploy),
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/network/*", member.OnManager(h.Node, setDefault(setNetworkDefault)), access.Administer),
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/restrict", member.OnManager(h.Node, restrict), access.Administer),
-		wire.NewRoute(http.MethodGet, report.PolicyPath+"/suggest", member.OnManager(h.Node, h.suggestPolicy), access.ViewAll),
+		wire.NewRoute(http.MethodGet, report.PolicyPath+"/suggest", member.OnManager(h.Node, h.suggestPolicy), access.View),
 		wire.NewRoute(http.MethodGet, report.NetPath+"denials", h.netDenials, access.ViewAll),
 		wire.NewRoute(http.MethodGet, report.RevocationsPath, member.OnManager(h.Node, listRevocations), access.View),
 	}

@@ -39,12 +39,15 @@ func create(tx *store.Tx, id, service string, req report.RunRequest) ([]string, 
 	t.Status = swarm.TaskStatus{Timestamp: time.Now().UTC(), State: swarm.TaskStateNew, Message: "created"}
 	tx.Create(spec)
 	tx.Create(t)
-	return warnings(tx.View, s, &spec.Template), nil
+	return warnings(tx.View, s, &spec.Template, cmp.Or(req.Template, &s.Spec.TaskTemplate)), nil
 }
 
 // specOf derives the template of a command from the newest version of a service.
 func specOf(v *store.View, s *store.Service, req report.RunRequest) (*store.Spec, error) {
-	version := v.Spec(s.ID, s.SpecVersion)
+	version, err := versionFor(v, s, req)
+	if err != nil {
+		return nil, err
+	}
 	h := order.Hook{
 		Image: cmp.Or(req.Image, version.Template.ContainerSpec.Image), Entrypoint: req.Entrypoint, User: req.User, WorkingDir: req.WorkingDir,
 		Environment: map[string]string{},
@@ -71,14 +74,15 @@ func specOf(v *store.View, s *store.Service, req report.RunRequest) (*store.Spec
 	c.Labels[label.OneOff] = fmt.Sprintf("%dx%d", req.Width, req.Height)
 	c.TTY, c.OpenStdin = req.TTY, req.Stdin
 	t.LogDriver = &swarm.Driver{Name: "none"} // the output may be the dump of a database
-	if id := volumes.NodeForOneOff(v, s); id != "" {
+	id, err := nodeFor(v, s, c.Mounts, volumes.NodeForOneOff(v, s))
+	if id != "" {
 		t.Placement.Constraints = append(slices.Clip(t.Placement.Constraints), "node.id=="+id)
 	}
-	return spec, nil
+	return spec, err
 }
 
-func warnings(v *store.View, s *store.Service, template *swarm.TaskSpec) (out []string) {
-	own, c := s.Spec.TaskTemplate.ContainerSpec, template.ContainerSpec
+func warnings(v *store.View, s *store.Service, template, asked *swarm.TaskSpec) (out []string) {
+	own, c := asked.ContainerSpec, template.ContainerSpec
 	same := slices.Equal(c.Command, own.Command) && slices.Equal(c.Args, own.Args)
 	if data := volumes.Writable(template); same && len(data) > 0 && len(volumes.RunningReplicas(v, s)) > 0 {
 		out = append(out, fmt.Sprintf("this runs the service's own command beside a task of %s, and both can write to %s", s.Spec.Name, data[0].Source))
@@ -86,6 +90,14 @@ func warnings(v *store.View, s *store.Service, template *swarm.TaskSpec) (out []
 	for _, m := range own.Mounts {
 		if volumes.PerSlot(m) {
 			out = append(out, fmt.Sprintf(`%s is not mounted, because each replica has its own; "meshctl service exec" reaches it`, m.Target))
+		}
+	}
+	for _, a := range asked.Networks {
+		n, err := lookup.Network(v, a.Target)
+		if !slices.ContainsFunc(template.Networks, func(o swarm.NetworkAttachmentConfig) bool {
+			return o.Target == a.Target || err == nil && o.Target == n.ID
+		}) {
+			out = append(out, fmt.Sprintf("the command is not on network %s, because %s has not been deployed with it", a.Target, s.Spec.Name))
 		}
 	}
 	return out

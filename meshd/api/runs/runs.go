@@ -12,7 +12,6 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -20,11 +19,12 @@ import (
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/pinning"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 const (
@@ -34,10 +34,12 @@ const (
 	removeTimeout = 5 * time.Second
 )
 
-// Routes returns the routes of one-off commands.
-func Routes(n member.Node) []wire.Route {
+// Routes returns the routes of one-off commands. A request with a template has a route of its own, because earlier versions would ignore that.
+func Routes(n member.Node, pins *pinning.Pinner) []wire.Route {
+	create := member.Streaming(n, func(w http.ResponseWriter, r *http.Request, c member.Control) error { return run(w, r, c, pins) })
 	return []wire.Route{
-		wire.NewRoute(http.MethodPost, "/mesh/services/*/run", member.Streaming(n, run), access.Deploy),
+		wire.NewRoute(http.MethodPost, "/mesh/services/*/run", create, access.Deploy),
+		wire.NewRoute(http.MethodPost, "/mesh/services/*/run-template", create, access.Deploy),
 		wire.NewRoute(http.MethodPost, "/mesh/runs/*/start", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Attached = true })), access.Deploy),
 		wire.NewRoute(http.MethodPost, "/mesh/runs/*/renew", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Renewals++ })), access.Deploy),
 	}
@@ -67,9 +69,12 @@ func change(ctx context.Context, c member.Control, id string, edit func(*store.T
 }
 
 // run creates a task, streams its states, and removes it when the client disconnects.
-func run(w http.ResponseWriter, r *http.Request, c member.Control) error {
+func run(w http.ResponseWriter, r *http.Request, c member.Control, pins *pinning.Pinner) error {
 	var req report.RunRequest
 	if err := wire.DecodeBody(w, r, &req); err != nil {
+		return err
+	}
+	if err := prepareTemplate(r, c, pins, &req); err != nil {
 		return err
 	}
 	id := store.NewID()
@@ -114,7 +119,7 @@ func follow(ctx context.Context, st *store.Store, id string, send func(report.Ru
 		}
 		err := st.Await(wait, func(v *store.View) bool {
 			t := v.Task(id)
-			next, unfit = statusOf(v, t), t != nil && !tasklife.Placed(t) && tasklife.Problem(t.Status) != ""
+			next, unfit = statusOf(v, t), t != nil && !tasklife.Placed(t) && tasklife.Problem(t) != ""
 			return next != last
 		})
 		cancel()
@@ -143,7 +148,7 @@ func statusOf(v *store.View, t *store.Task) (s report.RunStatus) {
 	switch {
 	case !tasklife.Ended(t):
 		s.Started, s.Note = state == swarm.TaskStateRunning, t.Status.Err
-	case state == swarm.TaskStateComplete, state == swarm.TaskStateFailed && s.ExitCode > 0 && !strings.HasPrefix(t.Status.Err, agent.StartFailed):
+	case state == swarm.TaskStateComplete, state == swarm.TaskStateFailed && s.ExitCode > 0 && !t.Why().Has(reasons.StartFailed):
 		s.Started, s.Exited = true, true
 	default:
 		s.Error = cmp.Or(t.Status.Err, "the node has stopped the command")

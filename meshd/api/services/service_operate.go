@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/orchestrator/deploy"
+	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -37,6 +38,7 @@ func (ch *serviceChange) operate(r *http.Request, c member.Control) (only bool, 
 		want := old.Spec
 		want.TaskTemplate = deploy.ShownTemplate(v.Whole(), old)
 		want.Mode, want.TaskTemplate.ForceUpdate = ch.Spec.Mode, ch.Spec.TaskTemplate.ForceUpdate
+		want.Labels = stopped.CopyLabels(want.Labels, ch.Spec.Labels)
 		refusal := u.Require(access.Deploy, "an update that does more than restart, scale or roll back")
 		asked := want.TaskTemplate.ForceUpdate != old.Spec.TaskTemplate.ForceUpdate || !reflect.DeepEqual(want.Mode, old.Spec.Mode)
 		if only = (asked || refusal != nil) && ch.Auth == "" && (reflect.DeepEqual(want, ch.Spec) || meaning(want) == meaning(ch.Spec)); !only {

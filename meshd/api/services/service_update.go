@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
 
 // serviceChange is a client's request to change a service.
@@ -82,7 +83,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 		ch.Spec = keepImage(sent, old.Spec, failed)
 		want := &ch.Spec
 		if ch.Rollback && old.PreviousSpec != nil {
-			want = old.PreviousSpec
+			want, notes = old.PreviousSpec, renames.LeftBehind(tx.View, old, &old.Spec.TaskTemplate, old.PreviousSpec)
 		}
 		if err := spec.CheckNodePorts(tx.View, want, &old.Spec, h.Ports); err != nil {
 			return err

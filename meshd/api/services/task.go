@@ -4,6 +4,8 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -12,8 +14,11 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // taskFilter holds the filters for a list of tasks. It resolves names to IDs and checks the labels of a service
@@ -135,7 +140,7 @@ func (h *Handlers) taskList(w http.ResponseWriter, r *http.Request, c member.Con
 	if err != nil {
 		return err
 	}
-	out := []swarm.Task{}
+	out, overdue := []swarm.Task{}, map[string][]int{}
 	err = lookup.View(c.Store(), func(v *store.View) error {
 		tf, err := readTaskFilter(v, f)
 		if err != nil {
@@ -143,6 +148,9 @@ func (h *Handlers) taskList(w http.ResponseWriter, r *http.Request, c member.Con
 		}
 		for _, t := range tf.candidates(v) {
 			if tf.match(v, t) {
+				if !tf.upToDate && pastIdle(v.Service(t.ServiceID), t) { // Docker's client shows errors instead of the progress of a deploy
+					overdue[t.ServiceID] = append(overdue[t.ServiceID], len(out))
+				}
 				out = append(out, view.Task(v, t))
 			}
 		}
@@ -151,8 +159,28 @@ func (h *Handlers) taskList(w http.ResponseWriter, r *http.Request, c member.Con
 	if err != nil {
 		return err
 	}
+	if len(overdue) > 0 {
+		explainAwake(out, overdue, c.WhyAwake(r.Context(), slices.Collect(maps.Keys(overdue))))
+	}
 	wire.ReplyList(w, out)
 	return nil
+}
+
+// pastIdle reports whether a task has run for longer than the idle time of its service, and does not say why. s may be nil.
+func pastIdle(s *store.Service, t *store.Task) bool {
+	if s == nil || s.Spec.Labels[label.Idle] == "" || t.Status.State != swarm.TaskStateRunning || !tasklife.Wanted(t) || t.Hook() {
+		return false
+	}
+	return time.Since(t.UpdatedAt) > elastic.Sleeps(s).After && !t.Why().Has(reasons.StaysAwake)
+}
+
+// explainAwake adds to the errors of tasks why their service is awake, because "service ps" shows no other text. overdue has their indexes.
+func explainAwake(tasks []swarm.Task, overdue map[string][]int, why map[string]string) {
+	for id, indexes := range overdue {
+		for _, i := range indexes {
+			tasks[i].Status.Err = strings.Trim(why[id]+"; "+tasks[i].Status.Err, "; ")
+		}
+	}
 }
 
 func (h *Handlers) taskInspect(w http.ResponseWriter, r *http.Request, c member.Control) error {

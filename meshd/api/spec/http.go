@@ -90,7 +90,7 @@ func HTTPWarnings(v *store.View, s *swarm.ServiceSpec) []string {
 	translated := translate(v, s)[s.Name]
 	out := translated.Problems
 	if !label.AsksHTTP(s.Labels) && !label.AsksHTTP(translated.Labels) {
-		return out
+		return append(out, takenPorts(v, s)...)
 	}
 	routes, _ := route.Parse(plan.HTTPLabels(s.Labels))
 	for _, o := range v.Services() {
@@ -106,6 +106,23 @@ func HTTPWarnings(v *store.View, s *swarm.ServiceSpec) []string {
 				where = " on " + where
 			}
 			out = append(out, fmt.Sprintf("service %s publishes port %d%s: as long as it does, clients of that port reach it, and none by host name", o.Spec.Name, p.PublishedPort, where))
+		}
+	}
+	return out
+}
+
+// takenPorts warns a service that takes a port of HTTP from the routes of others.
+func takenPorts(v *store.View, s *swarm.ServiceSpec) (out []string) {
+	routed := func(o *store.Service) bool {
+		return o.Spec.Name != s.Name && label.AsksHTTP(label.WithoutTranslated(o.Spec.Labels))
+	}
+	for _, p := range cmp.Or(s.EndpointSpec, &swarm.EndpointSpec{}).Ports {
+		if p.PublishedPort != 80 && p.PublishedPort != 443 || p.Protocol != network.TCP {
+			continue
+		}
+		if _, limited := publish.List(s.Labels, p.PublishedPort); !limited && slices.ContainsFunc(v.Services(), routed) {
+			out = append(out,
+				fmt.Sprintf("service %s publishes port %d, so no service gets requests by its host name there", s.Name, p.PublishedPort))
 		}
 	}
 	return out

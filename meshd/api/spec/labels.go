@@ -42,12 +42,13 @@ func validateLabels(s *swarm.ServiceSpec) error {
 }
 
 func validateSchedule(s *swarm.ServiceSpec) error {
-	times, err := cron.Of(s.Labels)
-	if err != nil {
+	if _, err := cron.Of(s.Labels); err != nil {
 		return fault.Invalid("%v", err)
 	}
-	if times != nil && !IsJob(s.Mode) {
-		return fault.Invalid("label %s is for jobs: use mode replicated-job or global-job", label.Schedule)
+	for _, l := range []string{label.Schedule, label.Timeout} {
+		if s.Labels[l] != "" && !IsJob(s.Mode) {
+			return fault.Invalid("label %s is for jobs: use mode replicated-job or global-job", l)
+		}
 	}
 	return nil
 }

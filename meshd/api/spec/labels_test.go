@@ -20,7 +20,10 @@ import (
 func TestEachInvalidLabelIsReported(t *testing.T) {
 	st, p := storetest.New()
 	storetest.Create(t, st, p, &store.Cluster{Level: store.Capability})
-	anyValue := []string{label.BackupBefore, label.Files, label.OneOff, label.Directory, label.HoldLevel}
+	anyValue := []string{
+		label.BackupBefore, label.Files, label.OneOff, label.Directory, label.HoldLevel,
+		label.Compose, label.ContainerName, label.DataNode, label.ImageFacts, label.EngineNetwork, label.Reserved,
+	}
 	placeholders := []string{label.ACMERoots, label.ACMEBinding, label.HTTPUsers} // their examples get the same error
 	st.View(func(v *store.View) {
 		for _, l := range label.All() {

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -23,7 +24,7 @@ func CheckRestrictedPorts(v *store.View, spec *swarm.ServiceSpec, old *store.Ser
 			before, _ := publish.List(old.Spec.Labels, p.PublishedPort)
 			given = given && list != before
 		}
-		if given && !strings.HasSuffix(list, "/0,"+publish.WithinDefault) {
+		if given && !bindsAddresses(v, spec, old, list) && !strings.HasSuffix(list, "/0,"+publish.WithinDefault) {
 			return fault.Invalid("label %s cannot restrict port %d, which is open on all addresses in host mode on a network that is not an overlay; "+
 				"use only overlay networks, or remove the label and use a firewall", label.Publish, p.TargetPort)
 		}
@@ -42,4 +43,14 @@ func enginePorts(v *store.View, spec *swarm.ServiceSpec) []swarm.PortConfig {
 		}
 	}
 	return nil
+}
+
+// bindsAddresses reports whether nodes pass a list on to the engine. They do that for the plain addresses of a project in place, when they
+// create a container.
+func bindsAddresses(v *store.View, spec *swarm.ServiceSpec, old *store.Service, list string) bool {
+	node, _, _ := strings.Cut(spec.Labels[label.InPlace], ":")
+	t := &spec.TaskTemplate
+	pinned := t.Placement != nil && slices.Contains(t.Placement.Constraints, "node.id=="+node) && v.Node(node).Supports(feature.Compose)
+	replaced := old == nil || old.Spec.TaskTemplate.ForceUpdate != t.ForceUpdate
+	return pinned && replaced && label.InProject(t.ContainerSpec) && t.Networks[0].Target != network.NetworkHost && publish.Addresses(list) != nil
 }

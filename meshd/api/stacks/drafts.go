@@ -94,7 +94,9 @@ func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.
 		c = member.Scoped(c, scope.Scope{User: u})
 	}
 	awaitClosed(r.Context(), c, stack.Name)
-	d, err := newDraft(r.Context(), c, h.newDeploy(r, c, stack.Name))
+	deploy := h.newDeploy(r, c, stack.Name)
+	deploy.Unsent = stack.Unsent
+	d, err := newDraft(r.Context(), c, deploy)
 	if err == nil {
 		err = d.include(r.Context(), stack.Unsent)
 	}

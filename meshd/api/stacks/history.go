@@ -62,6 +62,7 @@ func (h *Handlers) history(w http.ResponseWriter, r *http.Request, c member.Cont
 			out = append(out, report.Deploy{
 				Number: d.Number, Time: d.CreatedAt, Author: d.Author, Restores: d.Restores,
 				Open: d.Open, Incomplete: d.Incomplete, Unfinished: history.Unfinished(v, d), Changed: d.Changed, Images: images,
+				Result: string(d.Result), Why: d.Why, Awaits: d.Awaits,
 			})
 			if d.Open {
 				continue
@@ -128,7 +129,7 @@ func (h *Handlers) draftRollback(ctx context.Context, c member.Control, deploy s
 	if err := bookOf(d).Restore(ctx, to, h.admit); err != nil {
 		status := http.StatusConflict
 		if errdefs.IsPermissionDenied(err) {
-			status = http.StatusForbidden
+			status, err = http.StatusForbidden, cmp.Or(h.lackingIn(ctx, c, to), err)
 		}
 		return nil, fault.New(status, "cannot return to deploy %d, so nothing was changed: %v", to.Number, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/deploy/history"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
 
 // review judges a draft that has the whole stack: its renames, its shared routes, and the network policy that it takes away.
@@ -19,6 +20,9 @@ func (d *draft) review() ([]string, error) {
 			for _, s := range history.Services(after, d.deploy.Stack) {
 				if old := before.Service(s.ID); old != nil {
 					warnings = append(warnings, netpolicy.Lifted(s.Spec.Name, netpolicy.Service(old).Policy(before), netpolicy.Spec(&s.Spec).Policy(after))...)
+					if d.deploy.Restores != 0 {
+						warnings = append(warnings, renames.LeftBehind(before, old, &old.Spec.TaskTemplate, &s.Spec)...)
+					}
 				}
 			}
 		})

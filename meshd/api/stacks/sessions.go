@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"maps"
 	"net"
 	"net/http"
 	"regexp"
@@ -70,6 +69,8 @@ type session struct {
 	deploy string   // the ID of the open deploy, or ""
 	// complete is set if the last step was an accepted service. Otherwise the client had more to send.
 	complete bool
+	// confined is set if only a write through conn can open a deploy.
+	confined bool
 	// sent has the names of the accepted services, until the client shows that it has no others.
 	sent            []string
 	inFlight        int
@@ -97,7 +98,7 @@ func (t *sessions) serve(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 	case get && path == "/tasks":
 		t.finish(conn, func(s *session) { s.sent = nil })
 	case get && strings.HasPrefix(path, "/services/"), r.Method == http.MethodDelete && strings.HasPrefix(path, "/networks/"):
-		t.dismiss(clientOf(r))
+		t.dismiss(clientOf(r), conn)
 	case get && strings.HasPrefix(path, "/distribution/"):
 		from := clientOf(r)
 		for _, s := range t.find(func(s *session) bool { return s.client == from && (s.conn == nil || s.conn == conn) }) {
@@ -156,10 +157,18 @@ func (t *sessions) begin(r *http.Request, conn net.Conn) (err error) {
 	return err
 }
 
-// dismiss ends those sessions of a client that are not at work.
-func (t *sessions) dismiss(from client) {
+// dismiss ends those sessions of a client that are not at work. One with another connection may belong to another process, and is confined.
+func (t *sessions) dismiss(from client, conn net.Conn) {
 	t.locked(func() {
-		maps.DeleteFunc(t.all, func(_ sessionKey, s *session) bool { return s.client == from && s.idle() })
+		for key, s := range t.all {
+			switch {
+			case s.client != from || !s.idle():
+			case s.conn == conn || s.conn == nil:
+				delete(t.all, key)
+			default:
+				s.confined = true
+			}
+		}
 	})
 }
 
@@ -177,7 +186,12 @@ func (t *sessions) write(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 	var object swarm.Annotations
 	_ = json.Unmarshal(body, &object) // the handler reports errors
 	var s *session
-	if t.locked(func() { s = t.all[sessionKey{from, object.Labels[store.StackLabel]}] }); s == nil {
+	t.locked(func() {
+		if s = t.all[sessionKey{from, object.Labels[store.StackLabel]}]; s != nil && s.confined && s.idle() && s.conn != conn {
+			s = nil
+		}
+	})
+	if s == nil {
 		return t.Route(w, r)
 	}
 	defer t.enter(s, func() {

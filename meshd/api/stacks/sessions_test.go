@@ -36,6 +36,7 @@ func TestRequestsAreGroupedIntoDeploys(t *testing.T) {
 		"list close inspect service close":       "",
 		"list remove close service close":        "",
 		"list service inspect service":           "open",
+		"list neighbour service close":           "complete",
 		"list config":                            "open",
 		"list config lookup service":             "open",
 		"list service lookup service close":      "complete",
@@ -70,6 +71,8 @@ func TestRequestsAreGroupedIntoDeploys(t *testing.T) {
 			conn := new(net.UnixConn)
 			for step := range strings.FieldsSeq(steps) {
 				switch method, path, _ := strings.Cut(requests[step], " "); step {
+				case "neighbour": // another process on the same machine
+					h.Serve(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/services/s", nil), new(net.UnixConn))
 				case "idle":
 					time.Sleep(idleTime + checkEvery)
 				case "close", "stop":

@@ -60,7 +60,7 @@ func listIssuers(w http.ResponseWriter, _ *http.Request, c member.Control) error
 	out := report.Issuers{Issuers: []string{}}
 	c.Store().Whole().View(func(v *store.View) { out.Cluster = v.Cluster().ID })
 	for _, t := range trustsOf(c) {
-		if t.Type == report.TrustOIDC && !slices.Contains(out.Issuers, t.Issuer) {
+		if report.ForPeople(t.Type) && !slices.Contains(out.Issuers, t.Issuer) {
 			out.Issuers = append(out.Issuers, t.Issuer)
 		}
 	}

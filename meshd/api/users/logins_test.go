@@ -54,6 +54,16 @@ func (s signOn) login(token string) apitest.Response {
 	return s.stranger.Do("POST", report.LoginPath, report.Login{IDToken: token})
 }
 
+// browse logs the issuer's person in with the code flow.
+func (s signOn) browse(trust string) apitest.Response {
+	res := s.stranger.Do("POST", report.StartLoginPath, report.StartLogin{Issuer: s.URL, RedirectURL: s.URL + "/back"})
+	started := apitest.Decode[report.StartedLogin](res.Want(200, "groups"))
+	back := must(http.Get(started.URL))
+	back.Body.Close()
+	started.Login.Code, started.Login.Trust = back.Request.FormValue("code"), trust
+	return s.stranger.Do("POST", report.LoginPath, started.Login)
+}
+
 var mainOfShop = rules{"repository": {"Acme/Shop"}, "ref": {"refs/heads/main"}, "ref_type": {"branch"}}
 
 func TestJobsOfGitHub(t *testing.T) {
@@ -140,16 +150,7 @@ func TestPeopleLogIn(t *testing.T) {
 	s.login(s.Token("meshd", s.Person, claims{"email": "ada@example.com.example"})).Want(401, "email=")
 	s.login(s.Token("", s.Person, claims{"aud": []string{"meshd", "wiki"}, "azp": "wiki"})).Want(401, "aud")
 	s.trust("dev", "oidc", rules{"groups": {"developers"}}, func(a *report.AddTrust) { a.ClientID, a.ClientSecret = "", s.Secret }).Want(201, "")
-	browse := func(trust string) apitest.Response {
-		started := apitest.Decode[report.StartedLogin](s.stranger.Do("POST", report.StartLoginPath, report.StartLogin{Issuer: s.URL, RedirectURL: s.URL + "/back"}).Want(200, "groups"))
-		res, err := http.Get(started.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
-		res.Body.Close()
-		started.Login.Code, started.Login.Trust = res.Request.FormValue("code"), trust
-		return s.stranger.Do("POST", report.LoginPath, started.Login)
-	}
+	browse := s.browse
 	browse("").Want(200, `"Name":"ada@example.com","Role":"deployer"`).Want(200, `"Others":["all"]`)
 	browse("all").Want(200, "viewer")
 	browse("admins").Want(400, "--trust")
@@ -161,6 +162,33 @@ func TestPeopleLogIn(t *testing.T) {
 	s.login(s.Token("meshd", s.Person, withoutID)).Want(401, "already used")
 	s.Person["nonce"] = "other"
 	browse("").Want(401, "another login")
+}
+
+// The logins follow each other faster than the issuer's settings leave the cache, so they also show that UserInfo is not in it.
+func TestUserInfo(t *testing.T) {
+	s := newSignOn(t)
+	s.trust("dev", "oidc", rules{"groups": {"developers"}}).Want(201, "")
+	s.trust("all", "oidc", rules{"email": {"*@example.com"}}, func(a *report.AddTrust) { a.Role = "viewer" }).Want(201, "")
+	const ada, eve = "ada@example.com", "eve@example.org"
+	for _, c := range []struct {
+		token, info claims
+		status      int
+		want        string
+	}{
+		{nil, claims{"sub": "1", "groups": "developers"}, 200, "deployer"},
+		{nil, claims{"sub": "1", "groups": "guests"}, 401, `no address and the groups ["guests"]`},
+		{nil, claims{"sub": "2", "groups": "developers"}, 401, "another account"},
+		{nil, nil, 401, "status 502"},
+		{claims{"groups": "developers"}, nil, 200, "deployer"},
+		{claims{"groups": "guests"}, claims{"sub": "1", "groups": "developers"}, 401, "guests"},
+		{claims{"email": ada}, claims{"sub": "1", "email": ada, "email_verified": true}, 200, "viewer"},
+		{claims{"email": ada}, claims{"sub": "1", "email": eve, "email_verified": true}, 401, "not verified"},
+		{claims{"email_verified": true}, claims{"sub": "1", "email": ada}, 401, "not verified"},
+		{claims{"email": ada, "email_verified": false}, claims{"sub": "1", "email": ada, "email_verified": true}, 401, "not verified"},
+	} {
+		s.Person, s.Info = c.token, c.info
+		s.browse("").Want(c.status, c.want)
+	}
 }
 
 func TestInvalidTrusts(t *testing.T) {

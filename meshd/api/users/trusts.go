@@ -19,6 +19,9 @@ import (
 
 func describeTrust(t *store.Trust) report.Credential {
 	rules := []string{t.Issuer}
+	if t.Type == report.TrustDevice {
+		rules = append(rules, "(device)")
+	}
 	for _, name := range slices.Sorted(maps.Keys(t.Claims)) {
 		rules = append(rules, name+"="+strings.Join(t.Claims[name], "|"))
 	}
@@ -40,7 +43,7 @@ func addTrust(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	for _, other := range trustsOf(c) {
 		share(t, t, other)
 	}
-	if t.Type == report.TrustOIDC && t.ClientID == "" {
+	if report.ForPeople(t.Type) && t.ClientID == "" {
 		return fault.Invalid("--client-id is missing; the issuer shows it when you register an application")
 	}
 	if err := sso.Check(r.Context(), t); err != nil {

@@ -1,6 +1,8 @@
 package view
 
 import (
+	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -8,8 +10,12 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Task returns a task in Docker's format.
@@ -20,9 +26,10 @@ import (
 func Task(v *store.View, t *store.Task) swarm.Task {
 	out := v.JoinTask(t)
 	out.Labels, out.DesiredState = wire.OrEmpty(out.Labels), tasklife.Desired(t)
-	if Sleeps(v, t) {
+	if tasklife.Sleeps(v.Service(t.ServiceID), t) {
 		out.Status.Message = report.Sleeping
 	}
+	out.Status.Err = cmp.Or(remark(t), out.Status.Err)
 	for _, c := range out.Spec.Networks {
 		if n := v.Network(c.Target); n != nil && n.NodeLocal() { // without addresses, as in Docker: only the node knows them
 			out.NetworksAttachments = append(out.NetworksAttachments, swarm.NetworkAttachment{Network: n.Network})
@@ -40,10 +47,16 @@ func Task(v *store.View, t *store.Task) swarm.Task {
 	return out
 }
 
-// Sleeps reports whether a task is prepared, and only waits for its service to wake.
-func Sleeps(v *store.View, t *store.Task) bool {
-	s := v.Service(t.ServiceID)
-	return s != nil && s.Asleep() && !t.Hook() && t.Status.State == swarm.TaskStateReady && tasklife.Desired(t) == swarm.TaskStateReady
+// remark returns what is unusual about the end of a task of a service that sleeps or scales, or "".
+func remark(t *store.Task) string {
+	const killed = 128 + 9
+	switch c := t.Status.ContainerStatus; {
+	case services.FellAsleep(t) && c != nil && c.ExitCode == killed:
+		return "killed when it fell asleep: it did not exit within its stop grace period. Make it handle SIGTERM, or run it with --init"
+	case t.Labels[label.Scale] != "" && t.Status.State == swarm.TaskStateRunning:
+		return fmt.Sprintf(reasons.SurplusText+"it stops when its clients have finished, or after %g minutes", elastic.ShrinkWait.Minutes())
+	}
+	return ""
 }
 
 func isIPv4(p netip.Prefix) bool { return p.Addr().Is4() }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
+	"time"
 
 	"github.com/containerd/errdefs"
 
@@ -11,28 +13,42 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/archive"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
+
+// returnTimeout is longer than a node rejects managers that know less than it does. They advise an export of its newer copy before that.
+const returnTimeout = time.Minute
 
 // exportVolume streams a volume as a tar file. An error after the first byte breaks the connection, unless the client promises with the
 // parameter trailers to read the result there.
 func (h Handlers) exportVolume(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	var vol *store.Volume
+	var maxPause time.Duration
 	err := lookup.View(c.Store(), func(v *store.View) (err error) {
-		vol, err = exportSource(v, r.PathValue("id"), r.URL.Query().Get("node"))
+		if vol, err = exportSource(v, r.PathValue("id"), r.URL.Query().Get("node")); err == nil {
+			maxPause, err = exportPause(v, vol)
+		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	out := &tarResponse{w: w}
-	from := archive.Source{Manager: h.Node.Status().NodeID, Node: vol.NodeID, Volume: vol.Name, Mark: vol.Mark}
+	from := archive.Source{Manager: h.Node.Status().NodeID, Node: vol.NodeID, Volume: vol.Name, Mark: vol.Mark, MaxPause: maxPause}
 	exported, err := h.Archives.Export(r.Context(), disk.Client{Nodes: c.Nodes()}, from, out)
+	for began := time.Now(); vol.Forgotten && errdefs.IsUnavailable(err) && !out.begun && time.Since(began) < returnTimeout; {
+		if !tick.Sleep(r.Context(), time.Second) {
+			break
+		}
+		exported, err = h.Archives.Export(r.Context(), disk.Client{Nodes: c.Nodes()}, from, out)
+	}
 	switch {
 	case err == nil:
 		out.trailer(report.ExportResult, report.ExportComplete)
@@ -52,6 +68,10 @@ func exportSource(v *store.View, name, node string) (*store.Volume, error) {
 	if err := checkArchiveRequest(v, name); err != nil {
 		return nil, err
 	}
+	hasNewer := func(c *store.Volume) bool { return c.Missing && c.NewerOn == node }
+	if n := v.Node(node); n != nil && slices.ContainsFunc(v.VolumesNamed(name), hasNewer) { // the record there may be of an earlier copy
+		return &store.Volume{Name: name, NodeID: n.ID, Hostname: n.Hostname(), Forgotten: true}, nil
+	}
 	vol, err := volumes.Resolve(v, name, node)
 	if node != "" && errdefs.IsNotFound(err) {
 		var n *store.Node
@@ -69,6 +89,27 @@ func exportSource(v *store.View, name, node string) (*store.Volume, error) {
 		return nil, fault.New(http.StatusServiceUnavailable, "cannot export volume %s: node %s is down or was removed", name, vol.Hostname)
 	}
 	return vol, nil
+}
+
+// exportPause returns how long the labels for backups let an export pause the writers of a copy. It is zero if all have the mode live.
+func exportPause(v *store.View, vol *store.Volume) (longest time.Duration, _ error) {
+	var labels []map[string]string
+	for _, t := range volumes.Users(v, vol.NodeID, []string{vol.Name}) {
+		if s := v.Service(t.ServiceID); s != nil && slices.Contains(volumes.Written(v, t), vol.Name) {
+			labels = append(labels, s.Spec.Labels)
+		}
+	}
+	if len(labels) == 0 { // for containers without a task
+		labels = append(labels, nil)
+	}
+	for _, l := range labels {
+		if s, err := schedule.SettingsOf(l); err != nil {
+			return 0, err
+		} else if s.Mode != schedule.Live {
+			longest = max(longest, s.MaxPause)
+		}
+	}
+	return longest, nil
 }
 
 func exportWarning(vol *store.Volume, e archive.Exported) string {

@@ -42,6 +42,9 @@ func checkArchiveRequest(v *store.View, name string) error {
 // importVolume starts an import of the tar file in the request. It responds with the operation at once, and reads the rest of the file
 // afterwards. With the parameter dry-run, it only returns the plan.
 func (h Handlers) importVolume(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	if err := mayFill(r.Context(), c, r.PathValue("id")); err != nil {
+		return err
+	}
 	strip, err := strconv.ParseUint(cmp.Or(r.URL.Query().Get("strip-components"), "0"), 10, 8)
 	if err != nil {
 		return fault.Invalid("strip-components must be a number from 0 to 255")

@@ -35,6 +35,7 @@ func volumeOf(v *store.View, c *store.Volume, copies []*store.Volume) report.Vol
 	}
 	out.Removed = slices.DeleteFunc(slices.Clone(c.Services), func(name string) bool { return v.ServiceByName(name) != nil })
 	out.Invalid, out.Missing, out.Replaced = c.Stale, c.Missing, volumes.TakesReplacement(v, c)
+	out.Outdated = volumes.Outdated(c)
 	if op := volumes.OpOn(v, c.Name, c.NodeID); op != nil {
 		out.Operation = string(op.Action)
 	}

@@ -84,7 +84,7 @@ func remainingTasks(v *store.View, n *store.Node) (out []report.Remnant) {
 
 func replacementProblem(v *store.View, t *store.Task) string {
 	for next := range v.EachTaskOfService(t.ServiceID) {
-		if problem := tasklife.Problem(next.Status); next.Replaces == t.ID && problem != "" {
+		if problem := tasklife.Problem(next); next.Replaces == t.ID && problem != "" {
 			return ", but the new task says: " + problem
 		}
 	}

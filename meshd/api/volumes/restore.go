@@ -54,6 +54,9 @@ func (x *restoration) choose(ctx context.Context, c member.Control, name string)
 	if as := x.body.As; as != "" && (len(as) > 200 || !engineVolumeName.MatchString(as) || volumes.Anonymous(as)) {
 		return fault.Invalid("invalid volume name %q: use 2 to 200 letters, digits and _.-, beginning with a letter or digit", as)
 	}
+	if err := mayFill(ctx, c, cmp.Or(x.body.As, name)); err != nil {
+		return err
+	}
 	x.request = backups.Request{Volume: name, At: x.body.At, ID: x.body.ID, From: x.body.From, As: x.body.As}
 	repositories, err := knownRepositories(ctx, c, name)
 	if err == nil {
@@ -62,9 +65,13 @@ func (x *restoration) choose(ctx context.Context, c member.Control, name string)
 		x.group, err = backups.Choose(ctx, c.Vault().List, repositories, x.request, owned...)
 	}
 	for _, b := range x.group {
-		// Claims say nothing about who had the name in another cluster.
-		if u := access.UserOf(ctx); u.Restricted() && (b.Foreign || !owns(ctx, c, b.Volume) || !owns(ctx, c, cmp.Or(x.body.As, name))) {
-			return u.Refusal("restoring another cluster's backup, or to a volume that the stack does not have,", access.Admin, nil)
+		foreign := b.Foreign // claims say nothing about who had the name in another cluster
+		c.Store().View(func(v *store.View) {
+			s := v.Whole().ServiceByName(b.Service)
+			foreign = foreign || s != nil && !v.Sees(s)
+		})
+		if u := access.UserOf(ctx); u.Restricted() && (foreign || !owns(ctx, c, b.Volume)) {
+			return u.Refusal("restoring a backup of another cluster or stack", access.Admin, nil)
 		}
 	}
 	return err

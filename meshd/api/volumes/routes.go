@@ -25,7 +25,9 @@ type Handlers struct {
 func (h Handlers) Routes() []wire.Route {
 	return []wire.Route{
 		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/export", h.owning(h.exportVolume), access.Deploy),
-		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/import", h.owning(h.importVolume), access.Deploy),
+		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/import", member.Streaming(h.Node, h.importVolume), access.Deploy),
+		wire.NewRoute(http.MethodGet, "/volumes/*", h.onThisNode(h.Engine.Forward), access.Deploy),
+		wire.NewRoute(http.MethodDelete, "/volumes/*", h.onThisNode(h.Engine.RemoveVolume), access.Deploy),
 		wire.NewRoute(http.MethodGet, report.BackupTargetPath, member.OnManager(h.Node, showTarget), access.Administer),
 		wire.NewRoute(http.MethodPost, report.BackupTargetPath, member.Streaming(h.Node, setTarget), access.Administer),
 		wire.NewRoute(http.MethodDelete, report.BackupTargetPath, member.Streaming(h.Node, removeTarget), access.Administer),

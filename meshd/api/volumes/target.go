@@ -37,9 +37,10 @@ func removeTarget(w http.ResponseWriter, r *http.Request, c member.Control) erro
 }
 
 // targetPassword returns the password. Its method is POST, so that it is audited and closed to clients that may only read.
-func targetPassword(w http.ResponseWriter, _ *http.Request, c member.Control) error {
+func targetPassword(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	t, _, err := storedTarget(c)
 	if err == nil {
+		c.Vault().NoteSaved(r.Context(), t.Password)
 		wire.Reply(w, http.StatusOK, map[string]string{"Password": t.Password})
 	}
 	return err

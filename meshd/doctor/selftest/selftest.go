@@ -109,18 +109,35 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 	r.Findings = slices.Concat(r.Findings, listeners, arrival.Default(e.cfg.PublishOn, e.cfg.Dataplane.Interfaces()))
 	r.Time = time.Now()
 	if n != nil {
-		if err := n.Liveness.Err(); err != nil {
-			r.Findings = append(r.Findings, doctor.Finding{Check: "gossip", Level: doctor.Problem, Says: machine.ExplainPortInUse(err, membership.OtherGossipPort).Error(), Advice: "without gossip, only managers detect dead nodes, which takes longer"})
-		}
 		networks := e.cfg.Dataplane.View().Networks
-		uses, _ := machine.Uses() // after an error, fewer collisions are found
-		r.Findings = append(r.Findings, doctor.Subnets(networks, uses)...)
+		r.Findings = append(r.Findings, e.networking(n)...)
 		encrypts := slices.ContainsFunc(networks, func(n protocol.Network) bool { return n.Encrypted })
-		r.Findings = slices.Concat(r.Findings, data, doctor.OwnPorts(n.Ports(), encrypts), doctor.Advertised(n.Record().Foreign(), r.Ways))
+		address := doctor.Advertised(n.Record().Foreign(), r.Ways)
+		if instead, lost := n.LostAddress(ctx); lost {
+			address = []doctor.Finding{doctor.AddressLost(instead)}
+		}
+		r.Findings = slices.Concat(r.Findings, data, doctor.OwnPorts(n.Ports(), encrypts), address)
 		r.Findings = append(r.Findings, doctor.Encryption(e.sessions(), r.Time)...)
 		r.Findings = append(r.Findings, doctor.Certificate(n.Keeper.NotAfter(), r.Time), doctor.Root(n.Keeper.RootNotAfter(), r.Time))
 	}
 	return r
+}
+
+// networking checks gossip and the subnets.
+func (e *Examiner) networking(n *node.Node) (out []doctor.Finding) {
+	if err := n.Liveness.Err(); err != nil {
+		out = append(out, doctor.Finding{
+			Check: "gossip", Level: doctor.Problem, Says: machine.ExplainPortInUse(err, membership.OtherGossipPort).Error(),
+			Advice: "without gossip, only managers detect dead nodes, which takes longer",
+		})
+	}
+	uses, _ := machine.Uses() // after an error, fewer collisions are found
+	return append(out, doctor.Subnets(e.cfg.Dataplane.View().Networks, uses)...)
+}
+
+// Checkup runs those checks of Examine that send no packets, ask no engine, and have no condition of their own.
+func Checkup(e *Examiner, n *node.Node) []doctor.Finding {
+	return slices.Concat(doctor.Settings(n.Ports()), e.networking(n), doctor.Encryption(e.sessions(), time.Now()))
 }
 
 // sessions returns the WireGuard sessions that this node should have.

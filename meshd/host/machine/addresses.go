@@ -33,6 +33,8 @@ var ErrNoInterface = invalid("neither an IP address nor an interface of this mac
 type Interface struct {
 	Name  string
 	Addrs []netip.Addr
+	// Subnets has the subnet of each address, if they are known.
+	Subnets []netip.Prefix
 }
 
 // Interfaces returns the interfaces that are up, with their global addresses. It omits those of meshd and of the Docker Engine, and
@@ -112,7 +114,7 @@ func interfaces(skip func(net.Interface) bool) ([]Interface, error) {
 		h := Interface{Name: i.Name}
 		for _, a := range addrs {
 			if a.Ifindex == i.Index && !a.Floating && a.Prefix.Addr().IsGlobalUnicast() {
-				h.Addrs = append(h.Addrs, a.Prefix.Addr())
+				h.Addrs, h.Subnets = append(h.Addrs, a.Prefix.Addr()), append(h.Subnets, a.Prefix.Masked())
 			}
 		}
 		if len(h.Addrs) > 0 {

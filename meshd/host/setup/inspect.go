@@ -58,7 +58,7 @@ func Inspect(ctx context.Context, o Options) (Machine, []doctor.Finding, error) 
 	flags := m.flags(o)
 	c := doctor.Config{Engine: engineSocket(), BesideSwarm: flags.BesideSwarm(), Ports: flags.Ports(), Free: run(ctx, "systemctl", "is-active", "-q", "meshd.service") != nil}
 	var left []doctor.Finding
-	m.LiveRestore = true
+	m.LiveRestore, c.Installing = true, true
 	for _, f := range doctor.Machine(ctx, c) {
 		if f.Check == doctor.LiveRestore && f.Level == doctor.Problem {
 			m.LiveRestore = false

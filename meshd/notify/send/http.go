@@ -129,6 +129,8 @@ func (t Target) verdict(status int, retryAfter string, body []byte) error {
 	switch {
 	case status/100 == 2 && page && t.kind != JSON:
 		return errors.New("the server responded with a web page instead of a confirmation; check the URL")
+	case status/100 == 2 && (string(body) == "OK (not found)" || string(body) == "OK (rate limited)"):
+		reason = string(body) + ", so Healthchecks.io has not counted the request"
 	case status/100 == 2 && said.OK != any(false):
 		return nil
 	case status/100 == 3:

@@ -171,6 +171,17 @@ func TestRefusals(t *testing.T) {
 	wantError(t, parse(t, url+"/sesame").Ping(t.Context()), "EOF")
 }
 
+func TestHealthchecks(t *testing.T) {
+	for body, counted := range map[string]bool{"OK": true, "OK (not found)": false, "OK (rate limited)\n": false} {
+		url := serve(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) })
+		if err := parse(t, url+"/4f9c2a71").Ping(t.Context()); !counted {
+			wantError(t, err, strings.TrimSpace(body))
+		} else if err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func TestSilentServer(t *testing.T) {
 	for _, scheme := range []string{"http", "smtp", "smtps"} {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
@@ -26,6 +28,7 @@ func TestProblemsOpenOutlastRestartsAndClose(t *testing.T) {
 		store.RenewalOverdue:     func(m *machine) { m.renewAt = time.Now().Add(-31 * time.Minute) },
 		store.RouteFails:         requests(0, 110),
 		store.RouteUnserved:      func(m *machine) { m.traffic.Tasks, m.traffic.Unserved = nil, 110 },
+		store.PortTaken:          func(m *machine) { m.taken = map[uint16]string{80: "shop"} },
 		store.CallsFail:          func(m *machine) { m.faults = []web.CallFault{{Service: "s", Port: "80/http", Text: "a sends TLS"}} },
 		store.CertificateExpires: func(m *machine) { m.overdue = []web.Overdue{{Service: "s", Expires: time.Now().Add(time.Minute)}} },
 		store.CertificateMissing: func(m *machine) { m.overdue = []web.Overdue{{Service: "s", Error: "NXDOMAIN"}} },
@@ -64,7 +67,11 @@ func TestHarmlessEventsAreNoProblems(t *testing.T) {
 	type steps = []func(*machine)
 	for name, all := range map[string]steps{
 		"a few errors":            {requests(0, 5)},
-		"a minority of errors":    slices.Repeat(steps{requests(70, 30)}, 10),
+		"a minority of errors":    slices.Repeat(steps{requests(88, 12)}, 10),
+		"one odd client":          slices.Repeat(steps{func(m *machine) { requests(20, 100)(m); m.traffic.Others += 20 }}, 10),
+		"a scanner":               slices.Repeat(steps{func(m *machine) { requests(0, 30)(m); m.traffic.Total += 70; m.traffic.Rejected += 70 }}, 10),
+		"one client is refused":   {connections(ebpf.Refused, 1, 5)},
+		"a port scan":             {connections(ebpf.Refused, 20, 0)},
 		"a short outage":          {requests(0, 100), requests(100, 0)},
 		"replaced tasks":          {requests(0, 100), func(m *machine) { m.traffic.Tasks = []string{"new"} }},
 		"a large image":           slices.Repeat(steps{func(m *machine) { m.free -= 300e6 }}, 60),
@@ -136,6 +143,19 @@ func TestDiskTrendAndHysteresis(t *testing.T) {
 	})
 }
 
+func TestSlowSearchDelaysNoProblem(t *testing.T) {
+	inCluster(t, store.LevelMarks, func(c *cluster) {
+		c.set(func(m *machine) { m.free, m.largest = 9e9, store.Condition{Type: store.LargestCache, Total: 5e9} })
+		c.becomes(store.DiskLow)
+		c.stays(time.Minute, store.DiskLow)
+		c.store.View(func(v *store.View) {
+			if got := v.Problems()[0].Cause; !strings.Contains(got, "5GB are in the build cache") {
+				c.Errorf("got %q, want the result of the search", got)
+			}
+		})
+	})
+}
+
 func TestEarlierManagersGetFewCalls(t *testing.T) {
 	inCluster(t, store.LevelKinds, func(c *cluster) {
 		c.set(func(m *machine) { m.free, m.calls = 9e9, 0 })
@@ -176,4 +196,27 @@ func TestSlowNetworkAtTheStartIsNoProblem(t *testing.T) {
 		c.set(func(m *machine) { m.behind = nil })
 		c.stays(time.Minute, "")
 	})
+}
+
+func TestLastingSymptoms(t *testing.T) {
+	finds := func(level report.Level) func(*machine) {
+		return func(m *machine) { m.findings = []report.Finding{{Check: "conntrack", Level: level}} }
+	}
+	for want, steps := range map[store.ConditionType][2]func(*machine){
+		store.RouteFails:      {requests(70, 30), requests(100, 0)},
+		store.ConnectionsFail: {connections(ebpf.Silent, 1, 1), connections(ebpf.Served, 1, 0)},
+		store.LookupsFail:     {func(m *machine) { m.lookups += 5; m.failedLookups += 5 }, func(m *machine) { m.lookups++ }},
+		store.MachineFault:    {finds(report.Problem), finds(report.OK)},
+	} {
+		inCluster(t, store.Capability, func(c *cluster) {
+			c.stays(9*time.Minute-2*interval, "") // until the doctor's turn
+			for i, want := range []store.ConditionType{want, ""} {
+				for range 6 {
+					c.set(steps[i])
+					time.Sleep(interval)
+				}
+				c.stays(time.Second, want)
+			}
+		})
+	}
 }

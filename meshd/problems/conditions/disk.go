@@ -7,12 +7,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 const (
-	// A disk is low if less than a tenth of it is free, and also less than these amounts.
-	lowBytes, lowInodes = 10e9, 100_000
 	// A disk is filling if it has lost so much in each of the last steps that it would be full within the horizon. The pull of an image
 	// does not last that long.
 	trendStep, trendSteps, horizon = 5 * time.Minute, 6, 6 * time.Hour
@@ -41,8 +40,9 @@ func (m *monitor) lookAtDisks() {
 			}
 		}
 		block := uint64(fs.Frsize)
-		low(store.DiskLow, fs.Bavail*block, min(fs.Blocks*block/10, lowBytes))
-		low(store.InodesLow, fs.Ffree, min(fs.Files/10, lowInodes))
+		bytes, inodes := doctor.DiskLimits(&fs)
+		low(store.DiskLow, fs.Bavail*block, bytes)
+		low(store.InodesLow, fs.Ffree, inodes)
 		m.disks[dir] = cmp.Or(m.disks[dir], &disk{})
 		if m.disks[dir].filling(int64(fs.Bavail*block), m.was(store.DiskFilling, dir)) {
 			m.add(store.Condition{Type: store.DiskFilling, Name: dir})

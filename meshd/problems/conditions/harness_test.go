@@ -3,6 +3,7 @@ package conditions
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -13,10 +14,17 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/problems"
 	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
@@ -30,7 +38,12 @@ type machine struct {
 	overdue                []web.Overdue
 	faults                 []web.CallFault
 	behind                 map[string]uint64
+	largest                store.Condition
 	renewAt                time.Time
+	taken                  map[uint16]string
+	outcomes               []ebpf.Outcome // of each look
+	findings               []report.Finding
+	lookups, failedLookups int64
 }
 
 // cluster has a node's monitor, a store and the leader's list, in virtual time.
@@ -53,6 +66,7 @@ func inCluster(t *testing.T, level store.Level, test func(*cluster)) {
 		c.store, c.raft = storetest.New()
 		s, task := &store.Service{}, &store.Task{}
 		s.ID, s.Spec.Name, s.Spec.Mode.Replicated = "s", "shop", &swarm.ReplicatedService{Replicas: new(uint64(1))}
+		s.Spec.Labels = map[string]string{label.HTTPHost: "shop.example"}
 		task.ID, task.ServiceID, task.NodeID, task.Slot = "t", "s", "n1", 1
 		task.DesiredState, task.Status.State = swarm.TaskStateRunning, swarm.TaskStateRunning
 		storetest.Create(t, c.store, c.raft, &store.Cluster{Level: level}, s, task)
@@ -82,13 +96,25 @@ func (c *cluster) restart() {
 		Dataplane: c, Certificate: c, Manager: true,
 		Dirs: func() []string { return []string{"/data"} },
 		Ping: func(context.Context) error { return c.get().engine },
+		Largest: func(ctx context.Context, _ string) store.Condition {
+			tick.Sleep(ctx, time.Minute)
+			return c.get().largest
+		},
 		Statfs: func(_ string, fs *unix.Statfs_t) error {
 			*fs = unix.Statfs_t{Frsize: 1, Blocks: 252e9, Bavail: c.get().free, Files: 2e6, Ffree: c.get().inodes}
 			return nil
 		},
 		Vitals: func(context.Context, bool) (web.Vitals, error) {
 			m := c.get()
-			return web.Vitals{PID: m.pid, Traffic: []web.Traffic{m.traffic}, Overdue: m.overdue, Faults: m.faults}, m.proxy
+			return web.Vitals{PID: m.pid, Traffic: []web.Traffic{m.traffic}, Overdue: m.overdue, Faults: m.faults, Taken: m.taken}, m.proxy
+		},
+		Checkup: func() []report.Finding { return c.get().findings },
+		Lookups: func() (int64, int64) { return c.get().lookups, c.get().failedLookups },
+		View: func() agent.View {
+			return agent.View{Nodes: []protocol.Node{{}}, Networks: []protocol.Network{{Services: []protocol.Service{{ID: "s", Name: "shop"}}}}}
+		},
+		Traffic: func() ([]*ebpf.Traffic, error) {
+			return []*ebpf.Traffic{{Service: ipvs.Service{Name: "shop", Backends: []ipvs.Backend{{}}}, Outcomes: c.get().outcomes}}, nil
 		},
 		Maps: func() ([]observe.MapFill, error) {
 			return []observe.MapFill{{Part: "overlay", Map: "peers", Entries: c.get().entries, Capacity: 100}}, nil
@@ -158,5 +184,15 @@ func requests(succeeded, failed int64) func(*machine) {
 		m.traffic.Succeeded += succeeded
 		m.traffic.Failed += failed
 		m.traffic.Total += succeeded + failed
+	}
+}
+
+// connections lets a client have an ending on some ports, and another one be served, in each look.
+func connections(ending ebpf.Ending, ports, served int) func(*machine) {
+	return func(m *machine) {
+		m.outcomes = slices.Repeat([]ebpf.Outcome{{Client: netip.MustParseAddr("192.0.2.1")}}, served)
+		for i := range 20 {
+			m.outcomes = append(m.outcomes, ebpf.Outcome{Client: netip.MustParseAddr("192.0.2.2"), Port: uint16(i % ports), Ending: ending})
+		}
 	}
 }

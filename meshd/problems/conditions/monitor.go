@@ -3,13 +3,17 @@ package conditions
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/base/phrase"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -40,8 +44,20 @@ type Sources struct {
 		RenewAt() time.Time
 		NotAfter() time.Time
 	}
+	// Largest returns what takes most of the disk of a directory, or zero. It is optional.
+	Largest func(ctx context.Context, dir string) store.Condition
 	// API returns why the port for users is closed. It is optional.
 	API func(context.Context) error
+	// Machine returns the conditions of the node's identity and address. It is optional.
+	Machine func(context.Context) []store.Condition
+	// Intruders is that of agent.Agent. It is optional.
+	Intruders func(context.Context) (map[string]agent.Intruder, error)
+	// Traffic is that of the load balancer, and View has the IDs of its services.
+	Traffic func() ([]*ebpf.Traffic, error)
+	View    func() agent.View
+	// Lookups returns the counters of the resolver, and Checkup runs the cheap checks of the doctor.
+	Lookups func() (total, failed int64)
+	Checkup func() []report.Finding
 	// Manager is set on managers. Only they report the certificates for HTTPS, which are the same on all nodes.
 	Manager bool
 }
@@ -56,25 +72,40 @@ type monitor struct {
 	// inherited has those from before the start that cannot be found again at once.
 	inherited []store.Condition
 
-	applied <-chan struct{} // replaced when the maps may have changed
-	behind  map[string]uint64
-	disks   map[string]*disk
-	proxy   proxyState
+	applied  <-chan struct{} // replaced when the maps may have changed
+	behind   map[string]uint64
+	disks    map[string]*disk
+	proxy    proxyState
+	balanced ways
+	lookups  lookups
+
+	search    search
+	searching <-chan search // nil unless a search is under way
+	searchers sync.WaitGroup
 }
 
 // look returns the current conditions. The first look continues with those that are stored.
 func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Condition {
 	if m.looks == 0 {
-		m.started, m.before, m.disks, m.proxy.routes = time.Now(), stored, map[string]*disk{}, resumeRoutes(stored)
-		m.inherited = m.had(store.NetworkBehind, store.MapFilling)
+		m.started, m.before, m.disks = time.Now(), stored, map[string]*disk{}
+		m.proxy.ways, m.balanced = resumeWays(stored, store.RouteFails), resumeWays(stored, store.ConnectionsFail)
+		m.inherited = m.had(store.NodeCloned, store.NetworkBehind, store.MapFilling)
 	}
 	m.found = nil
 	m.lookAtAPI(ctx)
 	m.lookAtEngine(ctx)
 	m.lookAtProxy(ctx)
+	m.lookAtConnections()
+	m.lookAtLookups()
+	m.lookWithDoctor()
 	m.lookAtDisks()
+	m.lookForLargest(ctx)
 	m.lookAtNetworks()
 	m.lookAtMaps()
+	if m.Machine != nil {
+		m.add(m.Machine(ctx)...)
+	}
+	m.lookAtWriters(ctx)
 	if due, end := m.Certificate.RenewAt(), m.Certificate.NotAfter(); time.Since(due) > end.Sub(due)/2 {
 		m.add(store.Condition{Type: store.RenewalOverdue, Expires: end})
 	}

@@ -109,6 +109,7 @@ type Sessions interface {
 // Run watches the node and reports its conditions until ctx ends.
 func Run(ctx context.Context, from Sources, sessions Sessions, via rpc.Caller, log *slog.Logger) {
 	m := &monitor{Sources: from}
+	defer m.searchers.Wait()
 	for ctx.Err() == nil {
 		addr := sessions.Manager(ctx)
 		session, end := context.WithCancel(ctx)

@@ -2,6 +2,7 @@ package judge
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +25,23 @@ func judgeSchedules(q *inquiry) {
 			f := q.warn(OfCluster(), check, string(health.BackupOverdue), "the regular backup of schedule "+b.ID+" is overdue", advice)
 			f.Item, f.For = b.ID, underWay // a cluster that was switched off catches up
 		}
+	}
+}
+
+// generatedPassword matches the passwords that earlier versions have generated. They did not record whether anybody has saved them.
+var generatedPassword = regexp.MustCompile(`^[A-Z2-7]{26}$`)
+
+// judgePassword reports backups that would be lost with the cluster.
+func judgePassword(q *inquiry) {
+	const check, reason = "backup", "password_unsaved"
+	const advice = "`meshctl volume target password` prints it; keep it outside of the cluster"
+	q.reads(store.KindCluster, store.KindRepository)
+	switch t, state := q.Cluster().BackupTarget, q.Cluster().Spec.Labels[label.BackupPassword]; {
+	case t == nil || !slices.ContainsFunc(q.Repositories(), func(r *store.Repository) bool { return r.Newest.ID != "" }):
+	case state == label.Unsaved:
+		q.warn(OfCluster(), check, reason, "only the cluster has the password of the volumes' backups, so they would be lost with it", advice)
+	case state == "" && generatedPassword.MatchString(t.Password):
+		q.note(OfCluster(), check, reason, "the password of the volumes' backups was generated, and may exist only in the cluster", advice)
 	}
 }
 

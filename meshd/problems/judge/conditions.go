@@ -2,14 +2,16 @@ package judge
 
 import (
 	"fmt"
+	"net/netip"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 const (
@@ -34,22 +36,28 @@ func nodeConditions() Judge {
 
 func findConditions(c *Case, _ string) {
 	judged := map[store.Condition]bool{}
-	for _, report := range c.AllConditions() {
-		n := c.Node(report.NodeID)
-		if n == nil || n.Status.Message == protocol.LeftMessage {
+	for _, reported := range c.AllConditions() {
+		n := c.Node(reported.NodeID)
+		if n == nil || n.Why() == reasons.Left {
 			continue
 		}
 		down := n.Status.State == swarm.NodeStateDown
-		for _, is := range report.List {
+		for _, is := range reported.List {
 			var f Finding
 			is.Doubtful = is.Doubtful || down
 			same := store.Condition{Type: is.Type, Service: is.Service, Expires: is.Expires, Doubtful: is.Doubtful}
 			switch s := c.Service(is.Service); {
+			case is.Type == store.PortTaken:
+				if same.Name = is.Name; !judged[same] {
+					f, judged[same] = conditionOfPort(c, n, is), is.Name != ""
+				}
 			case is.Service == "":
 				f = conditionOfNode(n, is)
 			case s == nil || judged[same] || down && c.Passed(n.UpdatedAt.Add(lostWitness)):
-			case is.Type == store.RouteFails || is.Type == store.RouteUnserved:
-				f, judged[same] = conditionOfRoute(c, s, OfNode(n).Name, is), true
+			case is.Type == store.RouteFails || is.Type == store.ConnectionsFail || is.Type == store.RouteUnserved:
+				f, judged[same] = conditionOfWay(c, s, OfNode(n).Name, is), true
+			case is.Type == store.ForeignWriter || is.Type == store.SecondServer:
+				f, judged[same] = conditionOfWriter(s, OfNode(n).Name, is), true
 			case is.Type == store.CallsFail:
 				f, judged[same] = conditionOfCalls(OfService(s), OfNode(n).Name, is), true
 			case is.Type == store.CertificateExpires || is.Type == store.CertificateMissing:
@@ -60,6 +68,9 @@ func findConditions(c *Case, _ string) {
 			}
 			if f.Reason = string(is.Type); is.Error != "" {
 				f.Cause += ": " + is.Error
+			}
+			if f.Check == checkDisk {
+				explainDisk(c, &f.Problem)
 			}
 			c.Report(f)
 		}
@@ -92,7 +103,6 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 		f.Check, f.Cause = checkDisk, fmt.Sprintf("the disk of %s on node %s ", is.Name, node)+map[store.ConditionType]string{
 			store.DiskLow: "is almost full", store.InodesLow: "is almost out of inodes", store.DiskFilling: "will be full within hours if it keeps filling up",
 		}[is.Type]
-		f.Advice = "make room or enlarge the disk. On " + node + ", `docker system df` shows what images, containers and volumes take"
 	case store.MapFilling:
 		f.Check, f.For, f.Cause = "maps", 0, fmt.Sprintf("the eBPF map %s of node %s has almost reached its limit of %d entries", is.Name, node, is.Total)
 		f.Advice = "spread the services over more nodes or networks; docs/limits.md lists what counts"
@@ -100,48 +110,29 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 		f.Check, f.Severity, f.Cause = "data plane", store.SeverityError, fmt.Sprintf("node %s does not apply the changes of network %s", node, is.Name)
 		f.Advice = "its connections may go to tasks that have ended. On " + node + ", `meshctl net check` shows what is wrong"
 		f.CausedBy = []string{ID(store.KindNode, n.ID, "proxy", "")}
+	case store.NodeCloned:
+		at, _ := netip.ParseAddr(is.Name) // a node may report any text
+		f.Check, f.For, f.Cause = "clone", 0, fmt.Sprintf("the machine at %s is a copy of node %s, so it runs no tasks", at.WithZone(""), node)
+		f.Advice = fmt.Sprintf("on the machine at %s, run `meshctl swarm leave --force`. "+
+			"Give it a hostname of its own, and it can join as a new node. If it is the original and was only cut off, it may have newer data: "+
+			"then switch the other machine off instead, and use the command swarm reconnect", at.WithZone(""))
+	case store.AddressLost:
+		at, _ := netip.ParseAddr(is.Name) // likewise
+		f.Check, f.Severity = "address", store.SeverityError
+		f.Cause = "node " + node + " no longer has its address, so other nodes cannot reach its tasks"
+		f.Advice = "bring its interface back, or on " + node + ", run `" + report.Readdress(at) + "`"
+	case store.LookupsFail:
+		f.Check, f.For = "name servers", 0
+		f.Cause = fmt.Sprintf("most lookups of outside names by containers on node %s fail: %d of %d", node, is.Count, is.Total)
+		f.Advice = "on " + node + ", check the name servers in /etc/resolv.conf, and those that its services set with --dns"
+	case store.MachineFault:
+		f.Check, f.Item, f.For, f.Cause = is.Name, "doctor", 2*threeLooks, fmt.Sprintf("node %s fails the check %q", node, is.Name)
+		f.Advice = "`meshctl doctor` says what to do"
 	case store.RenewalOverdue:
 		f.Check, f.Cause = "certificate", fmt.Sprintf("node %s has not renewed its certificate, which is valid until %s", node, is.Expires.Format(expiryLayout))
 		f.Advice = "on " + node + ", `journalctl -u meshd` shows why. Check its clock, and the external CA if there is one"
 	default:
 		return Finding{}
-	}
-	return f
-}
-
-// conditionOfRoute returns the finding for requests that fail on a node, or zero if they are no problem.
-func conditionOfRoute(c *Case, s *store.Service, node string, is store.Condition) (f Finding) {
-	if r := s.Spec.Mode.Replicated; r != nil && r.Replicas != nil && *r.Replicas == 0 {
-		return Finding{}
-	}
-	c.Passed(c.Now.Add(5 * time.Second)) // this is cheaper than to observe all tasks
-	f.Subject, f.Check, f.Severity, f.For = OfService(s), "requests", store.SeverityError, twoLooks
-	f.Brief, f.CausedBy = "requests to "+s.Spec.Name+" fail", []string{TasksFail(s.ID)}
-	runs := false
-	for _, t := range c.TasksOfService(s.ID) {
-		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
-			runs, f.CausedBy = true, append(f.CausedBy, NodeDown(t.NodeID), EngineSilent(t.NodeID))
-		}
-	}
-	switch {
-	case is.Type == store.RouteFails:
-		f.Cause = fmt.Sprintf("requests to service %s fail: %d of %d for %s got a server error on node %s", s.Spec.Name, is.Count, is.Total, is.Name, node)
-		f.Advice = "see `meshctl service logs " + s.Spec.Name + "`, and check its port with `meshctl http ls`"
-	case runs || c.Problem(TasksFail(s.ID)) != nil || c.Problem(ID(store.KindService, s.ID, f.Check, "")) != nil:
-		f.For, f.Cause = threeLooks, fmt.Sprintf("requests to service %s fail: node %s reaches no task for %s", s.Spec.Name, node, is.Name)
-		f.Advice = "see `meshctl service ps " + s.Spec.Name + "`. If tasks run, `meshctl doctor` tests the connections between the nodes"
-	default:
-		return Finding{} // the judge of tasks knows whether the gap is too long for an update, a drain or a move
-	}
-	return f
-}
-
-// conditionOfCalls returns the finding for calls that the proxy of a node cannot serve.
-func conditionOfCalls(of store.Subject, node string, is store.Condition) (f Finding) {
-	f.Subject, f.Check, f.Severity, f.For, f.Cause = of, "calls", store.SeverityWarning, twoLooks, "calls fail on node "+node
-	f.Advice = fmt.Sprintf("remove %s from the label %s of service %s, unless both ends speak HTTP or gRPC without TLS", is.Name, label.Protocol, of.Name)
-	if is.Name == "" {
-		f.Severity, f.Advice = store.SeverityError, "the container must leave that port free on its loopback addresses"
 	}
 	return f
 }

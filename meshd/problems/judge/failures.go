@@ -11,14 +11,17 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/images/registries"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // failure holds the details that are needed to explain a task's error.
 type failure struct {
 	service, node string
 	err           string
+	why           reasons.Task
 	exit          int
 	image         string
 	memory        int64              // limit in bytes, or zero
@@ -26,7 +29,7 @@ type failure struct {
 }
 
 func failureOf(v *store.View, s *store.Service, t *store.Task) failure {
-	f := failure{service: s.Spec.Name, err: tasklife.Problem(t.Status)}
+	f := failure{service: s.Spec.Name, err: tasklife.Problem(t), why: t.Why()}
 	if n := v.Node(t.NodeID); n != nil && tasklife.Placed(t) {
 		f.node = OfNode(n).Name
 	}
@@ -61,34 +64,42 @@ func (f failure) otherPort() string {
 
 // symptom explains the errors that it matches.
 type symptom struct {
-	matches func(text string) bool // the text is in lower case
+	matches func(why reasons.Task, text string) bool // the text is in lower case
 	explain func(f failure) (says, advice string)
 }
 
-func anyOf(parts ...string) func(string) bool {
-	return func(text string) bool {
+func has(some reasons.Task) func(reasons.Task, string) bool {
+	return func(why reasons.Task, _ string) bool { return why.Has(some) }
+}
+
+func anyOf(parts ...string) func(reasons.Task, string) bool {
+	return func(_ reasons.Task, text string) bool {
 		return slices.ContainsFunc(parts, func(p string) bool { return strings.Contains(text, p) })
 	}
 }
 
+func missingImage(_ reasons.Task, text string) bool { return registries.Missing(text) }
+
 // ofPull excludes the errors of a container that has its image. They can have the same words, as in "permission denied".
-func ofPull(matches func(string) bool) func(string) bool {
-	return func(text string) bool { return !strings.HasPrefix(text, agent.StartFailed) && matches(text) }
+func ofPull(matches func(reasons.Task, string) bool) func(reasons.Task, string) bool {
+	return func(why reasons.Task, text string) bool { return !why.Has(reasons.StartFailed) && matches(why, text) }
 }
 
 // explain returns the cause of a failure and advice for the user.
 func explain(f failure) (says, advice string) {
 	text := strings.ToLower(f.err)
-	if cause, ok := strings.CutPrefix(f.err, agent.StartFailed+": "); ok {
-		f.err, f.exit = cause, 0 // the program has not run
+	if f.why.Has(reasons.StartFailed) {
+		f.err, f.exit = strings.TrimPrefix(f.err, agent.StartFailed+": "), 0 // the program has not run
 	}
 	for _, s := range symptoms() {
-		if s.matches(text) {
+		if s.matches(f.why, text) {
 			return s.explain(f)
 		}
 	}
 	logs := fmt.Sprintf("read more of its logs: `docker service logs --tail 50 %s`", f.service)
 	switch {
+	case f.why.Has(reasons.TimedOut):
+		return "it reaches its time limit", logs + ". If it needs more time, raise its label " + label.Timeout
 	case f.exit == killed:
 		return "the program was killed (exit code 137)", logs + ". If there is nothing, the machine may have been short of memory: see `dmesg` there"
 	case f.exit != 0:
@@ -107,13 +118,13 @@ const killed = 137
 // Docker 20.10 to 29.
 func symptoms() []symptom {
 	return append(placementSymptoms(),
-		symptom{anyOf(agent.ErrUnhealthy.Error()), unhealthy}, // health check output is arbitrary and could match any entry below
-		symptom{anyOf(agent.OutOfMemory), outOfMemory},
+		symptom{has(reasons.Unhealthy), unhealthy}, // health check output is arbitrary and could match any entry below
+		symptom{has(reasons.OutOfMemory), outOfMemory},
 		symptom{ofPull(anyOf("access denied to image", "pull access denied", "unauthorized", "no basic auth credentials", "denied: ")), func(f failure) (string, string) {
 			return fmt.Sprintf("the registry does not give out the image %s: it does not exist, or needs a login", imageName(f.image)),
 				fmt.Sprintf("check the name: `docker service update --image NAME:TAG %s`. For a private image, `docker login` first and add `--with-registry-auth`.", f.service)
 		}},
-		symptom{ofPull(registries.Missing), func(f failure) (string, string) {
+		symptom{ofPull(missingImage), func(f failure) (string, string) {
 			return fmt.Sprintf("the image %s does not exist in its registry, or not for the processor of node %s", imageName(f.image), f.node),
 				fmt.Sprintf("check its name and tag: `docker service update --image NAME:TAG %s`", f.service)
 		}},

@@ -43,6 +43,8 @@ func All() []Judge {
 		wholeTopic(nil, judgeRoot),
 		wholeTopic(nil, judgeCredentials),
 		wholeTopic(nil, judgeSchedules),
+		wholeTopic(nil, judgePassword),
+		wholeTopic(nil, judgeLogLimit),
 		wholeTopic(keepsBackups, judgeVolumeHealth),
 		wholeTopic(hasVolumes, judgeData),
 		wholeTopic(hasVolumes, judgeLeftBehind),

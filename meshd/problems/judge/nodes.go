@@ -6,11 +6,10 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/admission/identity"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // A node may be away for restartTime while its meshd restarts, and for rebootTime if it has announced its shutdown.
@@ -23,6 +22,8 @@ func nodeJudge() Judge {
 			switch o := e.Object().(type) {
 			case *store.Node:
 				touch(o.ID)
+			case *store.Conditions:
+				touch(o.NodeID)
 			case *store.Task:
 				if o.Stranded {
 					touch(o.NodeID)
@@ -33,6 +34,7 @@ func nodeJudge() Judge {
 			if n := c.Node(id); n != nil {
 				judgePresence(c, n)
 				judgeFullDisk(c, n)
+				judgeDowngrade(c, n)
 			}
 		},
 	}
@@ -42,15 +44,19 @@ func nodeJudge() Judge {
 func judgePresence(c *Case, n *store.Node) {
 	f := Finding{Problem: store.Problem{Subject: OfNode(n), Check: checkNode, Reason: "node_down", Severity: store.SeverityError}, For: restartTime}
 	name, manager := f.Subject.Name, n.Spec.Role == swarm.NodeRoleManager
-	remove := fmt.Sprintf("`docker node rm %s`", name)
+	ref := name
+	if n.Status.State != swarm.NodeStateReady { // it looks at all nodes
+		ref = c.NodeRef(n.ID, name)
+	}
+	remove := fmt.Sprintf("`docker node rm %s`", ref)
 	if manager {
-		remove = fmt.Sprintf("`docker node demote %s`, then %s", name, remove)
+		remove = fmt.Sprintf("`docker node demote %s`, then %s", ref, remove)
 	}
 	switch down := n.Status.State == swarm.NodeStateDown; {
-	case identity.IsConflict(n.Status.Message):
+	case n.Why() == reasons.Conflict:
 		f.Reason, f.For, f.Cause = "node_conflict", 0, name+": "+n.Status.Message
 		f.Advice = "give the machine a name and an address of its own, or remove the other node if it is gone: `docker node rm`"
-	case down && n.Status.Message == protocol.LeftMessage:
+	case down && n.Why() == reasons.Left:
 		f.Severity, f.Cause, f.Advice = store.SeverityNote, name+" has left the swarm", "remove it from the list: "+remove
 	case down && !manager && n.Spec.Availability == swarm.NodeAvailabilityDrain:
 		f.Severity, f.Cause, f.Advice = store.SeverityNote, name+" is drained and down", "if it is gone for good: "+remove
@@ -59,7 +65,7 @@ func judgePresence(c *Case, n *store.Node) {
 		f.Cause, f.Advice = name+" was shut down", "start it again. If it is gone for good: "+remove
 	case down:
 		f.Cause = name + " is down" + movedTasks(c, n)
-		f.Advice = "check that the machine runs and reaches the managers, and `systemctl status meshd` there. If it is gone for good: " + remove
+		f.Advice = "check that the machine runs, and `systemctl status meshd` and `meshctl doctor` there. If it is gone for good: " + remove
 	case manager && n.ManagerStatus != nil && n.ManagerStatus.Reachability == swarm.ReachabilityUnreachable:
 		f.Reason, f.Cause = "manager_unreachable", "the leader cannot reach manager "+name
 		f.Advice = "check `systemctl status meshd` there, and that the other managers reach its control port: `meshctl doctor`"
@@ -91,10 +97,11 @@ func movedTasks(c *Case, n *store.Node) string {
 
 func judgeFullDisk(c *Case, n *store.Node) {
 	if why := placement.FullDisk(n); why != "" {
-		c.Report(Finding{CausedBy: []string{NodeDown(n.ID)}, Problem: store.Problem{
+		f := Finding{CausedBy: []string{NodeDown(n.ID)}, Problem: store.Problem{
 			Subject: OfNode(n), Check: checkDisk, Reason: "disk_full", Severity: store.SeverityError,
-			Cause:  fmt.Sprintf("node %s gets no new tasks: %s", OfNode(n).Name, why),
-			Advice: "make room in the data directory of its Docker Engine or of containerd, as its log says; `docker system df` shows what uses it",
-		}})
+			Cause: fmt.Sprintf("node %s gets no new tasks: %s", OfNode(n).Name, why),
+		}}
+		explainDisk(c, &f.Problem)
+		c.Report(f)
 	}
 }

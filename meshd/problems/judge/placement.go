@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/orchestrator/leader/scheduler"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // wantedLabel matches a node label constraint whose label needs no shell quoting.
@@ -18,7 +19,7 @@ func placementSymptoms() []symptom {
 		return func(f failure) (string, string) { return f.unschedulable(), advice + " " + f.service + "`" }
 	}
 	return []symptom{
-		{anyOf(scheduler.NoNode + " (" + scheduler.VolumeAway), func(f failure) (string, string) {
+		{has(reasons.VolumeAway), func(f failure) (string, string) {
 			reason, advice := scheduler.WaitsForVolume(f.err)
 			remedy, command, _ := strings.Cut(strings.ReplaceAll(advice, "`", "'"), ": ")
 			if f.node != "" { // a node has reported the text, and must not suggest commands
@@ -26,7 +27,7 @@ func placementSymptoms() []symptom {
 			}
 			return "a task waits: " + reason, remedy + ": `" + command + "`"
 		}},
-		{anyOf(scheduler.DiskFull), func(f failure) (string, string) {
+		{has(reasons.DiskFull), func(f failure) (string, string) {
 			return f.unschedulable(), "make room on these nodes: `docker node ls --filter label=mesh.disk-full`"
 		}},
 		{anyOf(scheduler.MissingPlugin), func(f failure) (string, string) {

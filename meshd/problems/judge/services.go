@@ -15,6 +15,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
 
 const (
@@ -65,11 +67,15 @@ func serviceJudge() Judge {
 }
 
 func (sc *serviceCase) judge() {
+	if sc.service.Why().Skipped { // it is not meant to run
+		return
+	}
 	update := sc.stoppedUpdate()
 	var f *Finding
 	for _, found := range []*Finding{
-		sc.inAnySlot(sc.crashLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.emptySlot), sc.inAnySlot(sc.killedForMemory), update,
-		sc.inAnySlot(sc.lateWake), sc.stuckHook(), sc.runsNowhere(), sc.uncreated(), sc.worseVersion(),
+		sc.inAnySlot(sc.acuteLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.crashLoop),
+		sc.inAnySlot(sc.emptySlot), sc.inAnySlot(sc.killedForMemory), update,
+		sc.inAnySlot(sc.lateWake), sc.stuckHook(), sc.runsNowhere(), sc.uncreated(), sc.worseVersion(), sc.overdueJob(),
 	} {
 		if f == nil || found != nil && f.Severity == store.SeverityNote {
 			f = found
@@ -140,9 +146,10 @@ func (sc *serviceCase) failed(t *store.Task, reason, brief string) *Finding {
 	if c := t.Status.ContainerStatus; c != nil {
 		f.Logs = c.ContainerID != "" && tasklife.Ended(t)
 	}
-	if _, output, unhealthy := strings.Cut(failure.err, agent.ErrUnhealthy.Error()); unhealthy {
+	if failure.why.Has(reasons.Unhealthy) {
+		_, output, _ := strings.Cut(failure.err, agent.ErrUnhealthy.Error())
 		f.Reason, f.Output = "unhealthy", strings.Trim(output, ": ")
-	} else if strings.Contains(failure.err, agent.OutOfMemory) {
+	} else if failure.why.Has(reasons.OutOfMemory) {
 		f.Reason = reasonMemory
 	}
 	return f
@@ -168,6 +175,14 @@ func (sc *serviceCase) shortfall() string {
 	return fmt.Sprintf(" has %d of %d tasks", sc.running, sc.wanted)
 }
 
+// acuteLoop reports a crash loop, unless the slot serves again or has no node. Past crashes must not hide why a task waits now.
+func (sc *serviceCase) acuteLoop(s *slot) *Finding {
+	if s.serving || s.next != nil && s.next.NodeID == "" {
+		return nil
+	}
+	return sc.crashLoop(s)
+}
+
 func (sc *serviceCase) crashLoop(s *slot) *Finding {
 	if len(s.crashes) < 2 || s.done || !s.serving && s.next == nil && !tasklife.Wanted(s.last) {
 		return nil
@@ -179,7 +194,7 @@ func (sc *serviceCase) crashLoop(s *slot) *Finding {
 		return nil
 	}
 	f := sc.failed(last, "crash_loop", " crashes again and again")
-	if last.Status.State == swarm.TaskStateRejected || strings.HasPrefix(last.Status.Err, agent.StartFailed) {
+	if last.Status.State == swarm.TaskStateRejected || last.Why().Has(reasons.StartFailed) {
 		f = sc.failed(last, "start_failed", " cannot start its tasks")
 	}
 	f.Severity, f.Since = store.SeverityError, s.crashes[1].UpdatedAt
@@ -247,7 +262,7 @@ func (sc *serviceCase) heldForVolume(t *store.Task) bool {
 }
 
 func (sc *serviceCase) killedForMemory(s *slot) *Finding {
-	if len(s.crashes) == 0 || s.done || !strings.Contains(s.crashes[0].Status.Err, agent.OutOfMemory) {
+	if len(s.crashes) == 0 || s.done || !s.crashes[0].Why().Has(reasons.OutOfMemory) {
 		return nil
 	}
 	t := s.crashes[0]
@@ -261,13 +276,13 @@ func (sc *serviceCase) killedForMemory(s *slot) *Finding {
 
 // worseVersion reports an update that was not stopped although it fails more requests.
 func (sc *serviceCase) worseVersion() *Finding {
-	u := sc.service.UpdateStatus
-	if u == nil || services.Warning(*u) == "" || u.CompletedAt != nil && sc.Passed(u.CompletedAt.Add(errorsNotice)) {
+	u, figures := sc.service.UpdateStatus, sc.service.Why().Warning
+	if figures == "" || u.CompletedAt != nil && sc.Passed(u.CompletedAt.Add(errorsNotice)) {
 		return nil
 	}
 	const brief = " fails more requests since its update"
 	return &Finding{Brief: brief, Problem: store.Problem{
-		Check: "deploys", Reason: "update_errors", Severity: store.SeverityWarning, Cause: brief + ": " + services.Warning(*u),
+		Check: "deploys", Reason: "update_errors", Severity: store.SeverityWarning, Cause: brief + ": " + figures,
 		Advice: fmt.Sprintf("find the reason: `docker service logs %s`. To return to the previous version: `docker service rollback %[1]s`", sc.service.Spec.Name),
 	}}
 }
@@ -279,27 +294,28 @@ func (sc *serviceCase) stoppedUpdate() *Finding {
 		return nil
 	}
 	f := &Finding{Problem: store.Problem{Check: "deploys", Reason: "update_stopped", Severity: store.SeverityError, Cause: ": " + u.Message}}
-	failed := s
+	failed, why := s, s.Why()
 	for _, dep := range order.Dependencies(s) {
-		if other := dep.Find(s, sc.ServiceByName); other != nil && strings.Contains(u.Message, "service "+other.Spec.Name+" ") {
+		if other := dep.Find(s, sc.ServiceByName); other != nil && other.Spec.Name == why.Service {
 			failed, f.For, f.CausedBy = other, 2*maxExplained, []string{TasksFail(other.ID)} // its failure is found later
 		}
 	}
 	find := fmt.Sprintf("find the reason: `docker service ps --no-trunc %s`", failed.Spec.Name)
-	if strings.Contains(u.Message, services.FailedRequests) {
+	if why.FailedRequests {
 		find = fmt.Sprintf("find the reason: `docker service logs %s`", s.Spec.Name)
 	}
-	_, why, rolledBack := strings.Cut(u.Message, services.RolledBack)
 	switch {
 	case services.Paused(s):
 		f.Brief = " has stopped its update"
 		f.Advice = find + fmt.Sprintf(". Then correct the cause and deploy again, or roll back: `docker service rollback %s`", s.Spec.Name)
-	case rolledBack:
+	case why.RolledBack:
+		_, because, _ := strings.Cut(u.Message, services.RolledBack)
 		f.Reason, f.Severity, f.Brief = "rolled_back", store.SeverityWarning, " was rolled back"
-		f.Cause, f.Advice = " was rolled back to its previous version "+why, find+". Then deploy again"
+		f.Cause, f.Advice = " was rolled back to its previous version "+because, find+". Then deploy again"
+		f.Cause = strings.Join(append([]string{f.Cause}, renames.LeftByFailure(sc.View, s)...), "; ")
 	case !order.Waits(s):
 		return nil
-	case strings.HasSuffix(u.Message, order.Missing) && sc.Passed(s.Hold.Since.Add(maxExplained)):
+	case why.Missing && sc.Passed(s.Hold.Since.Add(maxExplained)):
 		f.Reason, f.Advice = "deploy_waits", "create that service, or correct the label mesh.after"
 	case sc.Passed(s.Hold.Since.Add(maxHold)):
 		f.Reason, f.Severity, f.Advice = "deploy_waits", store.SeverityWarning, find

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // slot summarizes the tasks of one replica.
@@ -130,6 +131,8 @@ func (sc *serviceCase) crashed(t *store.Task) bool {
 	s := sc.service
 	switch {
 	case t.SpecVersion != s.SpecVersion && (s.Hold == nil || t.SpecVersion != s.Hold.Serving), t.Stranded, t.Slept:
+		return false
+	case t.Why().Has(reasons.Interrupted) && !sc.finite:
 		return false
 	case t.Status.State != swarm.TaskStateComplete:
 		return tasklife.Failed(t)

@@ -2,6 +2,7 @@ package judge
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 
 	"github.com/meshd/meshd/meshd/base/phrase"
@@ -49,6 +50,9 @@ func judgeData(q *inquiry) {
 		if p.Copy.Missing {
 			reason, severity, wait = "volume_missing", store.SeverityError, 0
 		}
+		if volumes.Outdated(p.Copy) {
+			reason = "volume_outdated"
+		}
 		users := slices.DeleteFunc(p.Services, func(name string) bool { return q.ServiceByName(name) == nil })
 		if p.Harmless {
 			q.note(ownerOf(q.View, cmp.Or(users...), p.Copy.Name), checkVolumes, reason, p.Says, p.Advice)
@@ -64,7 +68,13 @@ func judgeData(q *inquiry) {
 		}
 	}
 	q.guardAdvice()
+	for _, f := range q.found {
+		f.Advice = volumeCommand.ReplaceAllString(f.Advice, "$1`$2`")
+	}
 }
+
+// volumeCommand matches a command in the advice of package volumes, which tasks show as plain text.
+var volumeCommand = regexp.MustCompile(`(\(|: )(meshctl volume [^)]+)`)
 
 func judgeVolumeOptions(q *inquiry, s *store.Service) {
 	for _, m := range s.Spec.TaskTemplate.ContainerSpec.Mounts {

@@ -9,12 +9,13 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
-	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -33,7 +34,7 @@ const (
 // longWait reports a task that has waited for longer than is normal.
 func (sc *serviceCase) longWait(s *slot) *Finding {
 	switch t := s.next; {
-	case t == nil, strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume): // operations on volumes have their own judge
+	case t == nil, t.Why().Has(reasons.AwaitsVolume): // operations on volumes have their own judge
 		return nil
 	case tasklife.Placed(t):
 		return sc.stuckOnNode(s)
@@ -44,18 +45,27 @@ func (sc *serviceCase) longWait(s *slot) *Finding {
 // lateWake reports a service that takes longer to wake than its clients wait.
 func (sc *serviceCase) lateWake(s *slot) *Finding {
 	t := s.next
-	if sc.running > 0 || t == nil || t.DesiredState != swarm.TaskStateRunning || !t.Dormant || strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume) {
+	if sc.running > 0 || t == nil || !t.Dormant || t.Why().Has(reasons.AwaitsVolume) {
+		return nil
+	}
+	blocked := t.Why().Has(reasons.AwaitsStop) && !sc.service.Asleep()
+	if t.DesiredState != swarm.TaskStateRunning && !blocked {
 		return nil
 	}
 	idle := elastic.Sleeps(sc.service)
 	if idle.Wait == 0 || !sc.Passed(t.UpdatedAt.Add(idle.Wait)) {
 		return nil
 	}
-	return &Finding{Brief: " does not wake", CausedBy: []string{NodeDown(t.NodeID), EngineSilent(t.NodeID)}, Problem: store.Problem{
+	f := &Finding{Brief: " does not wake", CausedBy: []string{NodeDown(t.NodeID), EngineSilent(t.NodeID)}, Problem: store.Problem{
 		Reason: "wake_failed", Severity: store.SeverityError, Since: t.UpdatedAt, Task: t.ID,
 		Cause:  fmt.Sprintf(" did not wake within %v, so its clients are refused: its task is %s", idle.Wait, t.Status.State),
 		Advice: fmt.Sprintf("see `meshctl service logs %s`. If it needs more time to start, raise its label mesh.idle.wait", sc.service.Spec.Name),
 	}}
+	if blocked {
+		f.Cause = fmt.Sprintf(" did not wake within %v, so its clients are refused: its last task has not stopped yet", idle.Wait)
+		f.Advice = "make its program exit on SIGTERM, or set mesh.idle.wait above its stop grace period"
+	}
+	return f
 }
 
 func (sc *serviceCase) stuckHook() *Finding {
@@ -81,15 +91,15 @@ func (sc *serviceCase) unplaced(s *slot) *Finding {
 	}
 	f := sc.failed(t, "unschedulable", sc.shortfall())
 	f.Since = t.CreatedAt
-	switch reason, _ := scheduler.WaitsForVolume(t.Status.Err); {
-	case reason != "":
+	switch {
+	case t.Why().Has(reasons.VolumeAway):
 		f.Check, f.Reason, f.Brief, f.CausedBy = "volumes", "waits_for_volume", " waits for its volume", []string{sc.wrongData()}
 		for _, id := range volumes.NewLocator(sc.View).HomeOf(t).Nodes {
 			f.CausedBy = append(f.CausedBy, NodeDown(id))
 		}
 	case t.Status.Err == "":
 		f.Reason, f.Cause, f.Advice = "task_waits", f.Brief+": a task waits for the managers", "read `journalctl -u meshd` on the leader"
-	case strings.Contains(t.Status.Err, scheduler.DiskFull):
+	case t.Why().Has(reasons.DiskFull):
 		for _, n := range sc.Nodes() {
 			if placement.FullDisk(n) != "" {
 				f.CausedBy = append(f.CausedBy, DiskFull(n.ID))
@@ -117,26 +127,31 @@ func (sc *serviceCase) stuckOnNode(s *slot) *Finding {
 	if !placement.Reached(n) {
 		return nil
 	}
-	reason, since, limit := tasklife.Problem(t.Status), t.UpdatedAt, maxExplained
+	reason, since, limit := tasklife.Problem(t), t.UpdatedAt, maxExplained
 	advice := "it starts by itself when that is resolved; on the node, `journalctl -u meshd -u docker` has the details"
 	causes := []string{NodeDown(n.ID), EngineSilent(n.ID), sc.wrongData()}
 	switch {
-	case strings.HasPrefix(t.Status.Err, tasklife.Pulling):
+	case t.Why().Has(reasons.Pulling):
 		reason, since, limit, advice = "it is still pulling its image", t.CreatedAt, maxPulling, "wait, or check the node's connection to the registry"
-	case tasklife.AwaitsStop(t.Status), strings.HasPrefix(reason, tasklife.AwaitsLease):
+	case t.Why().Has(reasons.AwaitsStop | reasons.AwaitsLease):
 		if limit = maxStopping; sc.Passed(since.Add(limit)) { // the search for the grace period is slow
 			limit += longestGrace(sc.View, t)
 		}
 		if s.last != nil {
 			causes = append(causes, NodeDown(s.last.NodeID))
 		}
-		if tasklife.AwaitsStop(t.Status) {
+		if t.Why().Has(reasons.AwaitsStop) {
 			advice = "it starts by itself when the other container has stopped; on its node, find that with `docker ps`, and end it with `docker kill`"
 		} else {
 			limit += fence.Expiry
 		}
+	case t.Why().Has(reasons.SecondServer):
+		advice = waitingServerAdvice(sc.View, sc.service)
+	case tasklife.Unhealthy(t):
+		reason = agent.ErrUnhealthy.Error() + strings.TrimPrefix(reason, tasklife.NeverHealthy)
+		advice = fmt.Sprintf("it keeps running, and serves if no other task can. Wait if it imports data, or correct the check; see `meshctl service logs %s`", sc.service.Spec.Name)
 	case reason != "":
-		if strings.Contains(strings.ToLower(reason), "image") { // a pull that is tried again
+		if t.Why().Has(reasons.PullRetried) {
 			reason, advice = explain(failureOf(sc.View, sc.service, t))
 			since = t.CreatedAt
 		}

@@ -53,14 +53,14 @@ type plain struct {
 // Read implements net.Conn.
 func (p *plain) Read(into []byte) (int, error) { return p.in.Read(into) }
 
-// Dialer is the type of http.Transport.DialContext.
-type Dialer = func(ctx context.Context, network, addr string) (net.Conn, error)
+// Dialer connects to a server.
+type Dialer = func(context.Context) (net.Conn, error)
 
 // Dial wraps the connections of an HTTP/2 client, which blocks all streams while a write is in progress. Writes are therefore queued,
 // and sent in the background. As with a socket's own buffer, a later Write or Close reports a failure.
 func Dial(dial Dialer) Dialer {
-	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := dial(ctx, network, addr)
+	return func(ctx context.Context) (net.Conn, error) {
+		conn, err := dial(ctx)
 		if err != nil {
 			return nil, err
 		}

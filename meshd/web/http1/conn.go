@@ -1,10 +1,11 @@
 package http1
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net"
@@ -17,7 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/coalesce"
 )
 
-// conn is a client connection on the fast path.
+// conn is a client connection.
 type conn struct {
 	net.Conn          // with TLS a *tls.Conn
 	raw      net.Conn // as the listener returned it
@@ -27,7 +28,7 @@ type conn struct {
 	tls      *tls.ConnectionState
 
 	in       input
-	watcher  disconnectWatcher
+	peer     Peer
 	idleFrom atomic.Int64 // the Unix time from which Shutdown may close the connection
 }
 
@@ -45,6 +46,7 @@ func newConn(s *Server, raw net.Conn) *conn {
 
 func (c *conn) close() {
 	c.Close()
+	c.peer.closed.Store(true)
 	c.server.report(c.raw, http.StateClosed)
 }
 
@@ -64,7 +66,7 @@ func (c *conn) serve(encryption *tls.Config) {
 	}
 }
 
-// run serves requests on the fast path. It returns the connection to hand over to net/http, or nil if it should be closed.
+// run serves requests in HTTP/1. It returns the connection to hand over to net/http, or nil if it should be closed.
 func (c *conn) run(encryption *tls.Config) net.Conn {
 	c.client = c.RemoteAddr().String()
 	c.ctx = context.WithValue(context.WithValue(context.Background(), http.ServerContextKey, c.server.std), http.LocalAddrContextKey, c.LocalAddr())
@@ -76,42 +78,77 @@ func (c *conn) run(encryption *tls.Config) net.Conn {
 			return c.Conn
 		}
 	}
-	if c.watcher.socket = socketOf(c.raw); c.watcher.socket == nil {
-		return c.rest(nil)
-	}
+	c.peer.socket = socketOf(c.raw)
 	c.in.open(c.Conn)
-	for wait := c.server.std.ReadHeaderTimeout; ; wait = c.server.std.IdleTimeout {
-		if err := c.in.await(wait, c.server.std.ReadHeaderTimeout); err != nil {
-			return nil
-		}
+	for first, wait := true, c.server.std.ReadHeaderTimeout; c.in.await(wait) == nil; first, wait = false, c.server.std.IdleTimeout {
 		c.idleFrom.Store(busy)
-		r, read := c.in.request()
-		if r == nil {
-			return c.rest(read)
+		r, head, err := c.in.request(c.server.std.ReadHeaderTimeout, cmp.Or(c.server.std.MaxHeaderBytes, http.DefaultMaxHeaderBytes))
+		if err != nil {
+			return c.refuse(head, first, err)
 		}
-		if !c.handle(r) {
-			return nil
+		if !c.handle(r, head) {
+			break
 		}
 		c.idleFrom.Store(0)
 		runtime.Gosched() // under load, the next request arrives meanwhile, which saves a read that finds nothing
 	}
+	return nil
 }
 
+// refuse responds to what is no request of HTTP/1. If it begins HTTP/2, it returns the connection for that.
+func (c *conn) refuse(head Head, first bool, err error) net.Conn {
+	if p := c.server.std.Protocols; head == preface && first && c.tls == nil && p != nil && p.UnencryptedHTTP2() {
+		c.SetDeadline(time.Time{})
+		return &replayed{coalesce.Plain(c.Conn), append([]byte(head), c.in.rest()...)}
+	}
+	if status := refusal(0); errors.As(err, &status) {
+		fmt.Fprintf(c, "HTTP/1.1 %s\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n%[1]s", status)
+		c.linger()
+	}
+	return nil
+}
+
+// preface is how HTTP/2 begins without TLS.
+const preface = "PRI * HTTP/2.0\r\n\r\n"
+
 // handle runs the handler for a request. It reports whether the connection can be kept alive.
-func (c *conn) handle(r *http.Request) bool {
+func (c *conn) handle(r *http.Request, head Head) bool {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	r = r.WithContext(ctx)
 	r.RemoteAddr, r.TLS = c.client, c.tls
-	w := newResponse(c, r)
-	c.watcher.begin(cancel)
+	w := newResponse(c, r, head)
+	if w.body = c.attachBody(r, cancel); w.body == nil {
+		c.peer.begin(cancel)
+	}
 	defer func() {
-		if c.watcher.end() {
+		if !w.ended {
+			w.abort()
+		}
+		w.free()
+		unread := w.body != nil && !w.body.stop()
+		if c.peer.end() || w.body != nil {
 			c.in.until = time.Time{}
+		}
+		if c.in.free(); w.closes && (unread || c.in.buffer != nil) {
+			c.linger()
 		}
 	}()
 	c.server.std.Handler.ServeHTTP(w, r)
-	return w.finish()
+	w.End()
+	return !w.closes
+}
+
+// lingerTime is how long a client may go on sending after the last response.
+const lingerTime = 5 * time.Second
+
+// linger discards input before the connection is closed. Unread bytes would cause a reset, and the client could miss the response.
+func (c *conn) linger() {
+	c.idleFrom.Store(time.Now().Add(time.Second).Unix())
+	c.SetDeadline(time.Now().Add(lingerTime))
+	if CloseWrite(c.Conn) == nil {
+		_, _ = io.Copy(io.Discard, c.raw)
+	}
 }
 
 // handshake performs the TLS handshake and replaces c.Conn with the TLS connection.
@@ -132,17 +169,6 @@ func (c *conn) handshake(encryption *tls.Config) error {
 	joined.Enabled = state.NegotiatedProtocol == "h2"
 	c.Conn, c.tls = encrypted, &state
 	return nil
-}
-
-// rest wraps the connection for net/http, so that the bytes already read are replayed.
-func (c *conn) rest(read []byte) net.Conn {
-	if encrypted, ok := c.Conn.(*tls.Conn); ok {
-		return &replayedTLS{replayed{c.Conn, read}, encrypted}
-	}
-	if bytes.HasPrefix(read, []byte("PRI * HTTP/2.0")) {
-		return &replayed{coalesce.Plain(c.Conn), read}
-	}
-	return &replayed{c.Conn, read}
 }
 
 // socketOf returns the underlying TCP connection of c, or nil if there is none.

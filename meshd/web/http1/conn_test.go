@@ -59,6 +59,7 @@ func TestClientLeaves(t *testing.T) {
 		}
 	}
 	_, _ = io.WriteString(conn, "GET /endless HTTP/1.1\r\nHost: a.example\r\n\r\n")
+	conn.SetLinger(0)
 	conn.Close()
 	select {
 	case <-ended:
@@ -162,5 +163,56 @@ func TestTLS(t *testing.T) {
 	}
 	if got := strings.Join(talk(t, addr, request), " "); !strings.Contains(got, "Client sent an HTTP request to an HTTPS server.") {
 		t.Error(got)
+	}
+}
+
+// A body may take longer than the limits for heads and idle connections. Only the handler's deadline ends it.
+func TestSlowBody(t *testing.T) {
+	std := settings(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/limited" {
+			http.NewResponseController(w).SetReadDeadline(time.Now().Add(watchDelay))
+		}
+		body, _ := io.ReadAll(r.Body)
+		fmt.Fprint(w, string(body), " ", r.Context().Err())
+	})
+	std.IdleTimeout = 10 * watchDelay
+	addr := start(t, std)
+	for path, want := range map[string]string{"/": "ab <nil>", "/limited": "a context canceled"} {
+		conn := dial(t, addr)
+		from := bufio.NewReader(conn)
+		io.WriteString(conn, request+"POST "+path+" HTTP/1.1\r\nHost: a.example\r\nContent-Length: 2\r\n\r\na")
+		if readResponse(t, from); path == "/" {
+			time.Sleep(2 * std.IdleTimeout)
+			io.WriteString(conn, "b")
+		}
+		if _, body := readResponse(t, from); body != want {
+			t.Errorf("%s: %q, want %q", path, body, want)
+		}
+		conn.Close()
+	}
+}
+
+// A client that closes its sending side with the request still gets the response. One that does so later has left.
+func TestHalfClose(t *testing.T) {
+	addr := start(t, settings(func(w http.ResponseWriter, r *http.Request) {
+		told := make(chan struct{})
+		w.(*Response).Peer().OnHalfClose(func() { close(told) })
+		select {
+		case <-told:
+			fmt.Fprint(w, "half")
+		case <-r.Context().Done():
+			fmt.Fprint(w, "left")
+		}
+	}))
+	for pause, want := range map[time.Duration]string{0: "half", 3 * halfCloseTime: "left"} {
+		eventually.True(t, "the handler sees "+want, func() bool { // a busy machine shifts the times
+			conn := dial(t, addr)
+			defer conn.Close()
+			io.WriteString(conn, request)
+			time.Sleep(pause)
+			conn.CloseWrite()
+			_, body := readResponse(t, bufio.NewReader(conn))
+			return body == want
+		})
 	}
 }

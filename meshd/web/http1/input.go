@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inputSize is the maximum size of a request on the fast path.
+// inputSize is the maximum size of a request that is read at once.
 const inputSize = 8 << 10
 
 var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, inputSize) }}
 
-// input reads requests from a client. It holds a buffer only from the arrival of a request until its handler is called.
+// input reads requests from a client. It holds a buffer only from the arrival of a request until all of it has been read.
 type input struct {
 	conn   net.Conn
 	socket syscall.RawConn // nil if conn is wrapped (TLS, PROXY protocol) and cannot be read directly
@@ -39,12 +39,11 @@ func (in *input) open(c net.Conn) {
 	}
 }
 
-// await waits up to idle for the start of a request. On a wrapped connection, such as TLS, it then waits up to rest for the data
-// after the first byte.
-func (in *input) await(idle, rest time.Duration) error {
+// await waits for the start of a request.
+func (in *input) await(idle time.Duration) error {
 	in.skip()
 	for in.buffer == nil {
-		if err := in.next(idle, rest); err != nil {
+		if err := in.next(idle); err != nil {
 			return err
 		}
 		in.skip()
@@ -62,7 +61,7 @@ func (in *input) skip() {
 }
 
 // next waits for data and buffers it.
-func (in *input) next(idle, rest time.Duration) error {
+func (in *input) next(idle time.Duration) error {
 	if err := in.limit(idle); err != nil {
 		return err
 	}
@@ -72,9 +71,6 @@ func (in *input) next(idle, rest time.Duration) error {
 	}
 	first := make([]byte, 1)
 	if _, err := io.ReadFull(in.conn, first); err != nil {
-		return err
-	}
-	if err := in.limit(rest); err != nil {
 		return err
 	}
 	in.first = first
@@ -118,10 +114,7 @@ func (in *input) free() {
 	}
 }
 
-// errIncomplete means that the rest of a request has not arrived.
-var errIncomplete = errors.New("the request goes on")
-
-// Read implements io.Reader for the buffer. Only fill may read from the connection.
+// Read implements io.Reader for the buffer.
 func (in *input) Read(into []byte) (n int, err error) {
 	switch {
 	case in.fd != 0:
@@ -133,10 +126,8 @@ func (in *input) Read(into []byte) (n int, err error) {
 		}
 		return max(n, 0), err
 	case in.first != nil:
-		copy(into, in.first)
-		in.first = nil
-		n, err = in.conn.Read(into[1:])
-		return n + 1, err
+		n, in.first = copy(into, in.first), nil
+		return n, nil
 	}
-	return 0, errIncomplete
+	return in.conn.Read(into)
 }

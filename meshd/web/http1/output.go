@@ -5,8 +5,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-
-	"golang.org/x/net/http/httpguts"
 )
 
 // outputSize is how much of a response is buffered before it is sent.
@@ -44,23 +42,18 @@ func (o *output) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// WriteString implements io.StringWriter.
-func (o *output) WriteString(text string) (int, error) {
-	o.add(text)
-	return len(text), nil
-}
-
-func (o *output) status(code int) {
-	text := http.StatusText(code)
-	if text == "" {
-		text = "status code " + strconv.Itoa(code)
+// status adds a status line. It takes the reason phrase from like, if that has one.
+func (o *output) status(code int, like Head) {
+	reason, ok := like.reason()
+	if !ok {
+		reason = http.StatusText(code)
 	}
 	o.bytes = strconv.AppendInt(append(o.buffer(), "HTTP/1.1 "...), int64(code), 10)
-	o.bytes = append(append(append(o.bytes, ' '), text...), "\r\n"...)
+	o.bytes = append(append(append(o.bytes, ' '), reason...), "\r\n"...)
 }
 
 // hasTrailer reports whether the handler has declared or set trailers.
-func (w *response) hasTrailer() bool {
+func (w *Response) hasTrailer() bool {
 	for name := range w.header {
 		if name == "Trailer" || strings.HasPrefix(name, http.TrailerPrefix) {
 			return true
@@ -70,7 +63,7 @@ func (w *response) hasTrailer() bool {
 }
 
 // trailer returns the trailers that the handler set in either of the ways that http.ResponseWriter documents.
-func (w *response) trailer() http.Header {
+func (w *Response) trailer() http.Header {
 	all := http.Header{}
 	for name, values := range w.header {
 		if name, found := strings.CutPrefix(name, http.TrailerPrefix); found {
@@ -80,7 +73,7 @@ func (w *response) trailer() http.Header {
 	for _, names := range w.header["Trailer"] {
 		for name := range strings.SplitSeq(names, ",") {
 			name = http.CanonicalHeaderKey(strings.TrimSpace(name))
-			if values := w.header[name]; values != nil && httpguts.ValidTrailerHeader(name) {
+			if values := w.header[name]; values != nil {
 				all[name] = values
 			}
 		}

@@ -1,9 +1,6 @@
 package http1
 
-import (
-	"crypto/tls"
-	"net"
-)
+import "net"
 
 // replayed is a connection that first returns the bytes that were already read from it.
 type replayed struct {
@@ -23,22 +20,16 @@ func (b *replayed) Read(into []byte) (int, error) {
 	return n, nil
 }
 
-// CloseWrite lets net/http half-close the connection before closing it.
-func (b *replayed) CloseWrite() error {
-	if c, ok := b.Conn.(interface{ CloseWrite() error }); ok {
-		return c.CloseWrite()
-	}
-	return nil
-}
+// CloseWrite closes the sending side.
+func (b *replayed) CloseWrite() error { return CloseWrite(b.Conn) }
 
 // NetConn returns the underlying connection, like tls.Conn.NetConn.
 func (b *replayed) NetConn() net.Conn { return b.Conn }
 
-// replayedTLS is a replayed connection that exposes its TLS state to net/http.
-type replayedTLS struct {
-	replayed
-	tls *tls.Conn
+// CloseWrite closes the sending side of a connection, which may have TLS or the PROXY protocol.
+func CloseWrite(c net.Conn) error {
+	if c, ok := c.(interface{ CloseWrite() error }); ok {
+		return c.CloseWrite()
+	}
+	return socketOf(c).CloseWrite()
 }
-
-// ConnectionState returns the state that net/http stores in Request.TLS.
-func (b *replayedTLS) ConnectionState() tls.ConnectionState { return b.tls.ConnectionState() }

@@ -1,29 +1,14 @@
 package http1
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
-
-// describe responds with a dump of the request. It reads the body only if the path starts with /read.
-func describe(w http.ResponseWriter, r *http.Request) {
-	var body []byte
-	var err error
-	if strings.HasPrefix(r.URL.Path, "/read") {
-		body, err = io.ReadAll(r.Body)
-	}
-	var out bytes.Buffer
-	fmt.Fprintf(&out, "%s %s %s %q %d %q %q %v %v\r\n", r.Method, r.RequestURI, r.Proto, r.Host, r.ContentLength, r.TransferEncoding, body, err, r.Close)
-	for name, values := range r.Header {
-		fmt.Fprintf(&out, "%q: %q\r\n", name, values)
-	}
-	_, _ = w.Write(out.Bytes())
-}
 
 // requests returns valid and invalid requests, including some that servers have been known to parse differently.
 func requests() []string {
@@ -62,25 +47,60 @@ func requests() []string {
 	}
 }
 
-// FuzzRequests compares this server's responses with those of net/http's server, which is hardened against ambiguous requests.
+// FuzzRequests compares the requests that this server passes on with those of net/http's server, which is hardened against ambiguous ones.
 func FuzzRequests(f *testing.F) {
 	for _, text := range requests() {
 		f.Add(text)
 	}
-	addr, standard := start(f, settings(describe)), startStandard(f, settings(describe))
+	var mu sync.Mutex
+	var seen []string
+	note := func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			panic(http.ErrAbortHandler)
+		}
+		if r.Header["Pragma"] != nil {
+			r.Header.Del("Cache-Control") // net/http may have added it
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		seen = append(seen, fmt.Sprintf("%s %s %s %q %d %q %q %q %q %v", r.Method, r.RequestURI, r.Proto, r.Host, r.ContentLength, r.TransferEncoding, r.Header, body, r.Trailer, r.Close))
+	}
+	std := settings(note)
+	std.DisableGeneralOptionsHandler = true
+	addr, standard := start(f, settings(note)), startStandard(f, std)
+	passed := func(t *testing.T, addr, text string) []string {
+		talk(t, addr, text)
+		mu.Lock()
+		defer mu.Unlock()
+		all := seen
+		seen = nil
+		return all
+	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if len(text) > 4<<10 { // net/http's server would close with unread data, and the reset would discard its response
+		// net/http's server limits trailers to 4 KiB, judges expectations itself, and passes the preface of HTTP/2 on.
+		lower := strings.ToLower(text)
+		if len(text) > 4000 || strings.Count(lower, "expect:") != strings.Count(lower, "\r\nexpect: 100-continue\r\nc") || strings.Contains(text, "PRI * HTTP/2.0") {
 			return
 		}
-		got, want := talk(t, addr, text), talk(t, standard, text)
-		// net/http's server silently ignores up to three trailing bytes after a request.
-		if !slices.Equal(got, want) && !slices.Equal(got, withRefusal(want)) {
+		if got, want := passed(t, addr, text), passed(t, standard, text); !slices.Equal(got, want) {
 			t.Errorf("%.300q:\n%.500q, want\n%.500q", text, got, want)
 		}
 	})
 }
 
-// withRefusal adds the lines of a 400 response to lines, and sorts the result.
-func withRefusal(lines []string) []string {
-	return slices.Sorted(slices.Values(append(lines, "HTTP/1.1 400 Bad Request", "Content-Type: text/plain; charset=utf-8", "Connection: close", "400 Bad Request")))
+// An invalid request gets the status that net/http's server has for it.
+func TestRefusals(t *testing.T) {
+	const get, host = "GET / HTTP/1.1\r\n", "Host: a.example\r\n"
+	std := settings(func(http.ResponseWriter, *http.Request) {})
+	std.MaxHeaderBytes = 20 << 10
+	addr := start(t, std)
+	for text, want := range map[string]string{
+		get + "\r\n": "400 Bad Request", get + host + "Transfer-Encoding: gzip\r\n\r\n": "501 Not Implemented", "GET / HTTP/2.0\r\n" + host + "\r\n": "505 HTTP Version Not Supported",
+		get + host + "A: " + strings.Repeat("b", 30<<10) + "\r\n\r\n": "431 Request Header Fields Too Large", get + host + "A: " + strings.Repeat("b", 10<<10) + "\r\n\r\n": "200 OK",
+	} {
+		if got := talk(t, addr, text); !slices.Contains(got, "HTTP/1.1 "+want) {
+			t.Errorf("%.60q: %q, want %s", text, got, want)
+		}
+	}
 }

@@ -1,15 +1,13 @@
-// Package http1 is a fast path for ordinary HTTP/1.1 requests, in front of net/http's server.
+// Package http1 is the proxy's server for HTTP/1, and has the parts of that protocol that its client needs too.
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// While net/http's server handles a request, a second goroutine reads from the connection to detect a client disconnect. For a
-// small response, that costs more CPU time than the rest of the server. This package handles a request in the goroutine that read
-// it, with one system call to read and one to write, and watches for a disconnect only if the response is slow. An idle
-// connection holds no buffers.
+// net/http's server does not suit a proxy that must change nothing: it rewrites the names of fields, sends status 100 by itself, and
+// cannot respond while it reads a body. It also starts a goroutine for each request to detect a disconnect, which costs more CPU time
+// than the rest. This server handles a small request in the goroutine that read it, with one system call to read and one to write,
+// and watches for a disconnect only if the response is slow. An idle connection holds no buffers.
 //
-// The fast path serves only requests that arrive in one piece and need no special handling. For anything else, the connection is
-// handed over permanently to net/http's server, along with the bytes already read: an incomplete header or body, a protocol
-// upgrade, HTTP/1.0, HTTP/2, and all invalid requests. So net/http decides what to reject, and deals with slow clients.
+// net/http still parses the head of each request, and so decides what is ambiguous. Its server gets the connections with HTTP/2.
 package http1
 
 import (
@@ -39,7 +37,7 @@ type Server struct {
 }
 
 // New returns a server with the settings of std, which must not be modified afterwards. Both ReadHeaderTimeout and IdleTimeout
-// must be set. ConnState is called only for new, hijacked and closed connections.
+// must be set. ConnState is called only for new and closed connections.
 func New(std *http.Server) *Server {
 	s := &Server{std: std, rest: connqueue.New(), report: std.ConnState, encryption: std.TLSConfig.Clone(), conns: map[*conn]struct{}{}}
 	s.idle = map[net.Conn]time.Time{}
@@ -48,7 +46,7 @@ func New(std *http.Server) *Server {
 	}
 	std.ConnState = func(c net.Conn, state http.ConnState) {
 		s.noteIdle(c, state == http.StateIdle)
-		if state == http.StateHijacked || state == http.StateClosed { // accept has reported it as new
+		if state == http.StateClosed { // accept has reported it as new
 			s.report(c, state)
 		}
 	}
@@ -56,7 +54,7 @@ func New(std *http.Server) *Server {
 	return s
 }
 
-// Serve serves connections from l until l is closed.
+// Serve serves the TCP connections from l until l is closed.
 func (s *Server) Serve(l net.Listener) { s.accept(l, nil) }
 
 // ServeTLS is like Serve, but with TLS.
@@ -138,7 +136,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// closeIdle closes idle connections of the fast path. It reports whether no connections remain.
+// closeIdle closes idle connections with HTTP/1. It reports whether no connections remain.
 func (s *Server) closeIdle(match func(net.Conn) bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

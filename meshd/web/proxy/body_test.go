@@ -21,6 +21,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/meshd/web/proxy/stall"
 )
 
 // servePipes runs s in memory, and returns a function that connects to it.
@@ -73,7 +74,8 @@ func postInMemory(t *testing.T, p *Proxy, major int, c pauseCase) string {
 		service("shop", "host=shop.example tls=off protocol=h2c"+c.labels, web.Task{ID: "task", Forwards: map[uint16]netip.AddrPort{80: {}}}),
 	}}, nil)
 	for _, b := range v.backends {
-		b.transport.DialContext = servePipes(t, &http.Server{Handler: c.task, Protocols: onlyVersion(2)})
+		dial := servePipes(t, &http.Server{Handler: c.task, Protocols: onlyVersion(2)})
+		b.connect = func(ctx context.Context, _ net.Dialer) (net.Conn, error) { return dial(ctx, "", "") }
 	}
 	p.view.Store(v)
 	client, url := http.Client{}, "http://shop.example/"
@@ -99,12 +101,11 @@ func postInMemory(t *testing.T, p *Proxy, major int, c pauseCase) string {
 	if err != nil {
 		return err.Error()
 	}
-	return fmt.Sprint(res.StatusCode, " ", string(text), " ", res.Trailer.Get("Grpc-Status"))
+	return fmt.Sprint(res.StatusCode, " ", string(text), " ", res.Header.Get("Grpc-Status")+res.Trailer.Get("Grpc-Status"))
 }
 
 // pauseCase is a request whose client pauses before the last byte.
 type pauseCase struct {
-	from         int // the first major version of HTTP to which it applies
 	labels, kind string
 	size         int
 	pause        time.Duration
@@ -134,20 +135,17 @@ func TestPauses(t *testing.T) {
 		panic(http.ErrAbortHandler)
 	}
 	for name, c := range map[string]pauseCase{
-		"silent stream":          {2, "", grpc, 2, long, reads(0, 3), "200 2 0", long},
-		"task ends the stream":   {2, "", grpc, 2, long, reads(time.Minute, 1), "200 1 0", time.Minute},
-		"task aborts the stream": {2, "", grpc, 2, long, aborts, "502", time.Minute},
-		"stalled upload":         {1, "", "text/plain", 2, long, reads(0, 3), "504", stallTime},
-		"longer timeout":         {1, " timeout=1h", "text/plain", 2, long, reads(0, 3), "200 2 0", long},
-		"slow task":              {1, "", "text/plain", 3e6, 0, reads(long, 4e6), "200 3000000 0", long},
+		"silent stream":          {"", grpc, 2, long, reads(0, 3), "200 2 0", long},
+		"task ends the stream":   {"", grpc, 2, long, reads(time.Minute, 1), "200 1 0", time.Minute},
+		"task aborts the stream": {"", grpc, 2, long, aborts, "200  13", time.Minute},
+		"stalled upload":         {"", "text/plain", 2, long, reads(0, 3), "504", stall.Time},
+		"longer timeout":         {" timeout=1h", "text/plain", 2, long, reads(0, 3), "200 2 0", long},
+		"slow task":              {"", "text/plain", 3e6, 0, reads(long, 4e6), "200 3000000 0", long},
 	} {
-		for major := c.from; major <= 3; major++ {
+		for major := 2; major <= 3; major++ {
 			t.Run(fmt.Sprint(name, "/HTTP", major), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					start, want := time.Now(), c.want
-					if major == 1 && want == "504" {
-						want = "499" // net/http takes the client for gone
-					}
 					got := postInMemory(t, p, major, c)
 					if took := time.Since(start).Round(time.Minute); !strings.HasPrefix(got, want) || took != c.after {
 						t.Errorf("%q after %v, want %q after %v", got, took, want, c.after)
@@ -164,10 +162,10 @@ func TestReadAfterResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bodies := make(chan io.Reader, 1)
 		dial := servePipes(t, &http.Server{Protocols: onlyVersion(2), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			var watch stallWatch
-			watch.begin(w, r.ProtoMajor)
-			defer watch.end(r.ProtoMajor)
-			bodies <- &stallTimeoutBody{ReadCloser: r.Body, watch: &watch, limit: stallTime}
+			var watch stall.Watch
+			watch.Begin(w, r.ProtoMajor)
+			defer watch.End(r.ProtoMajor)
+			bodies <- watch.Limit(r.Body, stall.Time)
 		})})
 		client := http.Client{Transport: &http.Transport{DialContext: dial, Protocols: onlyVersion(2)}}
 		upload, _ := io.Pipe()

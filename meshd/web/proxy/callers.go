@@ -31,6 +31,8 @@ type caller struct {
 	*inside.Caller
 	key      callerKey
 	requests atomic.Int64 // in flight
+	logged   atomic.Bool  // whether an error of SetClosed was logged
+	probes   sync.Map     // has the *backend of each probe that runs
 	pools    sync.Map     // has a *backend with the caller's own connections for each poolKey
 
 	mu       sync.Mutex
@@ -54,6 +56,7 @@ func (c *caller) pool(b *backend, protocol string) *backend {
 	pool, ok := c.pools.Load(key)
 	if !ok {
 		own := newBackend(backendKey{task: b.task, addr: b.addr, protocol: protocol}, b.name)
+		own.shared = b
 		own.connect = func(ctx context.Context, d net.Dialer) (net.Conn, error) { return c.Dial(ctx, d, b.addr) }
 		pool, _ = c.pools.LoadOrStore(key, own)
 	}
@@ -66,7 +69,7 @@ func (c *caller) clean(all bool) {
 		if b, pool := key.(poolKey).shared, value.(*backend); all || b.closed.Load() || b.task == "" {
 			c.pools.Delete(key)
 			pool.closeIdle()
-		} else if pool.client != nil {
+		} else {
 			pool.client.Clean()
 		}
 	}
@@ -76,6 +79,9 @@ func (c *caller) clean(all bool) {
 // are still idle after linger. p.mu must be held.
 func (p *Proxy) tendCallers(linger time.Duration) {
 	v, leaving := p.view.Load(), p.leaving.Load()
+	if !leaving {
+		p.serveCallers(v)
+	}
 	for key, c := range p.callers {
 		var calls []netip.AddrPort
 		if want := v.callers[key]; want != nil && !leaving {
@@ -89,20 +95,22 @@ func (p *Proxy) tendCallers(linger time.Duration) {
 			delete(p.callers, key)
 		}
 	}
-	if leaving {
-		return
-	}
-	faults := map[string]web.CallFault{}
+}
+
+// serveCallers listens in the callers of a view. p.mu must be held.
+func (p *Proxy) serveCallers(v *view) {
+	faults, ports := map[string]web.CallFault{}, portStates{}
 	for key, want := range v.callers {
-		if err := p.listenIn(key, want); err != nil {
+		if err := p.listenIn(key, want, ports); err != nil {
 			text := fmt.Sprintf("the proxy cannot accept the calls of %s to ports with the label %s: %v", want.Name, label.Protocol, err)
 			faults[key.Task] = web.CallFault{Service: want.Service, Text: text}
 		}
 	}
 	p.unserved.Store(&faults)
+	p.recheck.Reset(ports.recheckAfter(v))
 }
 
-func (p *Proxy) listenIn(key callerKey, want *web.Caller) (err error) {
+func (p *Proxy) listenIn(key callerKey, want *web.Caller, ports portStates) (err error) {
 	c := p.callers[key]
 	if c == nil {
 		c = &caller{key: key, affinity: map[string]affinity{}}
@@ -124,6 +132,9 @@ func (p *Proxy) listenIn(key callerKey, want *web.Caller) (err error) {
 			return err
 		}
 		p.callers[key] = c
+	}
+	if err := c.SetClosed(ports.closed(p.view.Load(), c, want.Calls)); err != nil && c.logged.CompareAndSwap(false, true) {
+		p.cfg.Logger.Warn("cannot refuse calls to ports without a listener", "task", key.Task, "error", err)
 	}
 	for _, l := range p.inherited[key] {
 		c.Adopt(l.(*net.TCPListener))
@@ -153,11 +164,19 @@ func (p *Proxy) callFaults(v *view) (out []web.CallFault) {
 	if faults := p.unserved.Load(); faults != nil {
 		out = slices.Collect(maps.Values(*faults))
 	}
+	p.mu.Lock()
+	for key, c := range p.callers {
+		if want := v.callers[key]; want != nil && c.Blocked() {
+			text := fmt.Sprintf("the firewall in %s blocks its calls to ports with the label %s: let it accept packets from and to 127.0.0.1", want.Name, label.Protocol)
+			out = append(out, web.CallFault{Service: want.Service, Text: text})
+		}
+	}
+	p.mu.Unlock()
 	for _, c := range v.callees {
 		if f := c.fault.Load(); f != nil && time.Since(f.seen) < faultTime {
 			out = append(out, web.CallFault{Service: c.http1.service.ID, Port: c.declared, Text: f.text})
 		}
 	}
 	slices.SortFunc(out, func(a, b web.CallFault) int { return strings.Compare(a.Text, b.Text) })
-	return out
+	return slices.Compact(out)
 }

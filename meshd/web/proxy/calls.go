@@ -2,21 +2,15 @@ package proxy
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/net/http/httpguts"
-
 	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/http1"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
 	"github.com/meshd/meshd/meshd/web/proxy/eject"
 	"github.com/meshd/meshd/meshd/web/proxy/inside"
@@ -72,7 +66,7 @@ func (v *view) addCallee(of *web.Callee, at netip.AddrPort, before *view) {
 		}
 	}
 	t.defaultWeights()
-	t.noteEmpty(earlier.http1)
+	t.noteChange(earlier.http1)
 	c := newCallee(t)
 	c.declared, c.ejection, c.affinity = fmt.Sprintf("%d/%s", at.Port(), of.Protocols[at.Port()]), of.Ejection, of.Affinity
 	c.fault.Store(earlier.fault.Load())
@@ -123,19 +117,10 @@ func (c *call) target(v *view, r *http.Request) *target {
 
 // ServeHTTP implements http.Handler.
 func (c *call) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	x := &exchange{ResponseWriter: w, proxy: c.proxy, request: r, view: c.proxy.view.Load(), start: time.Now(), call: c, caller: c.who}
-	x.client, x.host, x.target = clients.ParsePort(r.RemoteAddr).Addr(), hostOf(r.Host), c.target(x.view, r)
-	if x.taskHost, x.taskURL = r.Host, new(*r.URL); r.Host == "" {
+	x := newExchange(c.proxy, w, r)
+	x.call, x.caller, x.client, x.host, x.target = c, c.who, clients.ParsePort(r.RemoteAddr).Addr(), hostOf(r.Host), c.target(x.view, r)
+	if x.taskHost, x.taskURL, x.taskPath = r.Host, r.URL, r.RequestURI; r.Host == "" {
 		x.taskHost = c.to.String()
-	}
-	if !strings.HasPrefix(r.RequestURI, "//") {
-		x.taskURL.Opaque, _, _ = strings.Cut(r.RequestURI, "?") // or the path would be escaped anew
-	}
-	if whole, ok := r.Body.(*http1.Body); ok {
-		x.body = whole.Bytes
-	}
-	if httpguts.HeaderValuesContainsToken(r.Header["Upgrade"], "h2c") { // the connection would stay with one task
-		delete(r.Header, "Upgrade")
 	}
 	c.proxy.clients.Requests.Add(1)
 	x.target.stats.active.Add(1)
@@ -151,19 +136,15 @@ func (c *call) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// endCall must be deferred. It gives a broken gRPC stream the status that a broken connection has.
+// endCall must be deferred directly, to notice an aborted response.
 func (x *exchange) endCall() {
+	if reason := recover(); reason != nil {
+		x.aborted = true
+		defer panic(reason)
+	}
 	x.call.from.requests.Add(-1)
-	x.hijacked = nil // package inside has counted it
-	reason := recover()
-	x.aborted = reason != nil
 	if result := x.outcome(); x.responded && result != outcomeAbandoned && (result != outcomeFailed || !x.awaitsVerdict()) {
 		x.judgeTask(result != outcomeSucceeded)
-	}
-	if err, _ := reason.(error); errors.Is(err, http.ErrAbortHandler) && x.grpcCall() && x.outcome() == outcomeFailed {
-		x.setGRPCStatus(http.TrailerPrefix, "The connection to the task broke.")
-	} else if x.aborted {
-		panic(reason)
 	}
 }
 
@@ -191,7 +172,9 @@ func (x *exchange) judgeTask(failed bool) (blamed bool) {
 func (x *exchange) pick(tried []*backend) (b, pool *backend) {
 	t := x.target
 	if x.call == nil {
-		b = t.pick(x.cookie, tried)
+		if !t.awaitsHealth() {
+			b = t.pick(x.cookie, tried)
+		}
 		return b, b
 	}
 	from, cookie := x.call.from, ""
@@ -214,17 +197,15 @@ func (x *exchange) pick(tried []*backend) (b, pool *backend) {
 // callOrigin returns the forwarding header of a call.
 func (x *exchange) callOrigin() []route.Header {
 	const name = "X-Forwarded-For"
-	return []route.Header{{Name: name, Value: strings.Join(append(slices.Clip(x.request.Header[name]), x.client.String()), ", ")}}
+	value := x.request.RemoteAddr[:strings.LastIndexByte(x.request.RemoteAddr, ':')]
+	if value = strings.Trim(value, "[]"); x.request.Header[name] != nil {
+		value = strings.Join(x.request.Header[name], ", ") + ", " + value
+	}
+	return []route.Header{{Name: name, Value: value}}
 }
 
-// finishCallHeader keeps the server from adding headers, and ends a connection that belongs elsewhere.
+// finishCallHeader ends a connection that belongs elsewhere.
 func (x *exchange) finishCallHeader(h http.Header) {
-	if h["Date"] == nil {
-		h["Date"] = nil
-	}
-	if x.request.ProtoMajor > 1 && h["Content-Length"] == nil {
-		h["Content-Length"] = nil
-	}
 	if x.proxy.leaving.Load() || x.target.callee == x.call.direct {
 		h.Set("Connection", "close") // for HTTP/2 this means GOAWAY
 	}
@@ -238,25 +219,4 @@ func (x *exchange) callError(err error) string {
 		}
 	}
 	return fmt.Sprintf("%s did not respond to the proxy for the label %s: %v", cmp.Or(x.target.service.Name, "The service"), label.Protocol, err)
-}
-
-func (x *exchange) grpcCall() bool {
-	kind, _, _ := strings.Cut(x.request.Header.Get("Content-Type"), "+")
-	return x.call != nil && x.request.ProtoMajor > 1 && kind == "application/grpc"
-}
-
-// expired reports whether the deadline of a gRPC call has passed. Its task then resets the stream.
-func (x *exchange) expired() bool {
-	units := strings.NewReplacer("H", "h", "M", "m", "S", "s", "m", "ms", "u", "us", "n", "ns")
-	limit, err := time.ParseDuration(units.Replace(x.request.Header.Get("Grpc-Timeout")))
-	return err == nil && time.Since(x.start) >= limit
-}
-
-func (x *exchange) setGRPCStatus(prefix, text string) {
-	const deadlineExceeded, unavailable = 4, 14
-	code := unavailable
-	if x.expired() {
-		code = deadlineExceeded
-	}
-	x.Header()[prefix+"Grpc-Status"], x.Header()[prefix+"Grpc-Message"] = []string{strconv.Itoa(code)}, []string{url.PathEscape(text)}
 }

@@ -7,14 +7,18 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/http1"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // rawTask starts a backend that responds to each request with the raw text that respond returns. It counts its connections.
@@ -51,10 +55,17 @@ func rawTask(t *testing.T, respond func(*http.Request) string) (*backend, *atomi
 	return newBackend(backendKey{task: "task", addr: netip.MustParseAddrPort(l.Addr().String()), protocol: route.HTTP}, "task"), &conns
 }
 
-func messageOf(r *http.Request) *upstream.Message {
-	x := exchange{request: r, taskHost: r.Host, taskURL: r.URL, target: &target{Route: &route.Route{}}}
-	return &upstream.Message{Text: x.appendMessage(nil), Early: func(int, http.Header) {}}
+// sendOnce makes one attempt. All requests have the same client.
+func sendOnce(b *backend, r *http.Request) (*http.Response, error) {
+	m, err := upstream.Serialize(r)
+	if err != nil {
+		return nil, err
+	}
+	m.From = &onlyClient
+	return b.client.RoundTrip(r, m)
 }
+
+var onlyClient http1.Peer
 
 func probe(t *testing.T, b *backend, method string) (int, string, error) {
 	t.Helper()
@@ -62,13 +73,11 @@ func probe(t *testing.T, b *backend, method string) (int, string, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.enter()
-	res, err := b.send(b, req, messageOf(req))
+	res, err := sendOnce(b, req)
 	if err != nil {
 		return 0, "", err
 	}
 	defer res.Body.Close()
-	b.active.Add(-1)
 	body, err := io.ReadAll(res.Body)
 	return res.StatusCode, string(body), err
 }
@@ -152,10 +161,43 @@ func TestCancelledRequest(t *testing.T) {
 	}()
 	b.enter()
 	start := time.Now()
-	if _, err := b.send(b, req, messageOf(req)); err != context.Canceled || time.Since(start) > deadline {
+	x := exchange{request: req, backend: b, taskHost: "task", taskPath: "/", target: &target{Route: &route.Route{}}}
+	if _, err := x.send(b, req); err != context.Canceled || time.Since(start) > deadline {
 		t.Error(err)
 	}
 	if b.active.Load() != 0 || b.awaitingHeader.Load() != 0 {
 		t.Error("the request still counts")
+	}
+}
+
+// A POST gets only the connection of its own client. Clients with a single request leave no pile of idle connections.
+func TestPostsKeepToTheirOwnConnection(t *testing.T) {
+	var open atomic.Int64
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.RemoteAddr) }))
+	s.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+		open.Add(map[http.ConnState]int64{http.StateNew: 1, http.StateClosed: -1}[state])
+	}
+	s.Start()
+	defer s.Close()
+	n := newNode(t)
+	n.serve(service("a", "host=a.example tls=off", web.Task{ID: "t", Forwards: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(s.Listener.Addr().String())}}))
+	post := func(via *http.Client) string {
+		return textOf(via.Post("http://a.example/", "text/plain", strings.NewReader("order")))
+	}
+	one, other := n.client(), n.client()
+	eventually.True(t, "two clients reuse two connections", func() bool { // they expire on a busy machine
+		a, b := post(one), post(other)
+		if a == b {
+			t.Fatalf("both clients have used %s", a)
+		}
+		return post(one) == a && post(other) == b
+	})
+	for range 100 {
+		once := n.client()
+		post(once)
+		once.CloseIdleConnections()
+	}
+	if got := open.Load(); got > 50 {
+		t.Errorf("%d connections are open after 100 clients have left", got)
 	}
 }

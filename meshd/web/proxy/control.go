@@ -81,6 +81,10 @@ func (p *Proxy) run(ctx context.Context) error {
 		case <-ctx.Done():
 			p.awaitSuccessor(stop)
 			return p.end()
+		case <-p.recheck.C:
+			p.mu.Lock()
+			p.tendCallers(idleTime)
+			p.mu.Unlock()
 		case <-tick.C:
 			if p.maintain() {
 				return p.end()
@@ -96,9 +100,7 @@ func (p *Proxy) maintain() (done bool) {
 		l.Flush()
 	}
 	for _, b := range p.view.Load().backends {
-		if b.client != nil {
-			b.client.Clean()
-		}
+		b.client.Clean()
 	}
 	p.closeMoved()
 	p.recent.Prune()

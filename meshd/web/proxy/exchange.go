@@ -1,21 +1,21 @@
 package proxy
 
 import (
-	"bufio"
-	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"time"
 
 	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/proxy/upstream"
+	"github.com/meshd/meshd/meshd/web/http1"
+	"github.com/meshd/meshd/meshd/web/proxy/stall"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
 // exchange is a request and its response.
 type exchange struct {
 	http.ResponseWriter
+	plain     *http1.Response // the same writer, or nil if the client does not speak HTTP/1
 	proxy     *Proxy
 	view      *view
 	request   *http.Request
@@ -26,15 +26,13 @@ type exchange struct {
 	host      string
 	user      string
 	target    *target
-	caller    *web.Caller       // nil unless the request is a call between services
-	call      *call             // set along with caller
-	backend   *backend          // the last backend that was tried
-	cookie    string            // sticky session cookie
-	body      []byte            // the request body, if it is fully buffered
-	message   *upstream.Message // what relay sends, or nil
-	responded bool              // whether backend responded
-	stall     stallWatch
-	hijacked  net.Conn // the connection after a protocol upgrade
+	caller    *web.Caller // nil unless the request is a call between services
+	call      *call       // set along with caller
+	backend   *backend    // the last backend that was tried
+	cookie    string      // sticky session cookie
+	head      http1.Head  // of the response, if backend speaks HTTP/1
+	responded bool        // whether backend responded
+	stall     stall.Watch
 	status    int
 	written   int64
 
@@ -43,14 +41,36 @@ type exchange struct {
 
 	site        string        // the host name of the route, which may be a wildcard
 	latency     time.Duration // until the response began, or zero
+	unserved    bool          // whether there was no task or no certificate
+	refused     bool          // whether the last task refused the connection
 	aborted     bool          // whether the response was broken off
 	undelivered bool          // whether a write to the client failed
 
 	taskHost    string // the Host header for the task
 	taskURL     *url.URL
+	taskPath    string         // the request target for the task, with its query
+	rewritten   bool           // whether streamHeader has been called
+	upgrade     bool           // whether the task is asked for another protocol
 	extra       []route.Header // for the task, from the route and its authentication
 	authCookies []string       // for the client, from the authentication server
 }
+
+func newExchange(p *Proxy, w http.ResponseWriter, r *http.Request) *exchange {
+	x := &exchange{ResponseWriter: w, proxy: p, request: r, view: p.view.Load(), start: time.Now()}
+	x.plain, _ = w.(*http1.Response)
+	return x
+}
+
+// peer returns the client's connection, or nil if it does not speak HTTP/1.
+func (x *exchange) peer() *http1.Peer {
+	if x.plain == nil {
+		return nil
+	}
+	return x.plain.Peer()
+}
+
+// left reports whether the client does not wait any more. One that has closed its sending side may, but a task can take that for leaving.
+func (x *exchange) left() bool { return x.request.Context().Err() != nil || x.peer().HalfClosed() }
 
 // Unwrap lets http.ResponseController find the server's own writer.
 func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
@@ -63,6 +83,9 @@ func (x *exchange) WriteHeader(status int) {
 	if h := x.Header(); status >= http.StatusOK && h["Content-Type"] == nil {
 		h["Content-Type"] = nil // or the server guesses a type, which can turn an upload into a page
 	}
+	if h := x.Header(); x.plain == nil && status >= http.StatusOK && h["Content-Length"] == nil {
+		h["Content-Length"] = nil // or the server adds one, which clients of gRPC take for metadata
+	}
 	if x.call != nil && status >= http.StatusOK {
 		x.finishCallHeader(x.Header())
 	}
@@ -74,7 +97,7 @@ func (x *exchange) Write(data []byte) (n int, err error) {
 	if x.status < http.StatusOK {
 		x.status = http.StatusOK
 	}
-	x.stall.write(func() { n, err = x.ResponseWriter.Write(data) })
+	x.stall.Write(func() { n, err = x.ResponseWriter.Write(data) })
 	x.written += int64(n)
 	x.undelivered = err != nil
 	return n, err
@@ -82,14 +105,7 @@ func (x *exchange) Write(data []byte) (n int, err error) {
 
 // FlushError sends buffered data. It is called by http.ResponseController.
 func (x *exchange) FlushError() (err error) {
-	x.stall.write(func() { err = http.NewResponseController(x.ResponseWriter).Flush() })
+	x.stall.Write(func() { err = http.NewResponseController(x.ResponseWriter).Flush() })
 	x.undelivered = x.undelivered || err != nil
 	return err
-}
-
-// Hijack implements http.Hijacker.
-func (x *exchange) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	conn, buffered, err := http.NewResponseController(x.ResponseWriter).Hijack()
-	x.hijacked, x.latency = conn, time.Since(x.start)
-	return conn, buffered, err
 }

@@ -1,19 +1,15 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
 	"net/http"
-	"net/http/httputil"
-	"net/url"
-	"strings"
-	"sync"
-	"time"
+	"syscall"
 
-	"github.com/meshd/meshd/meshd/web/duplex"
-	"github.com/meshd/meshd/meshd/web/proxy/gauge"
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/meshd/meshd/meshd/web/http1"
 	"github.com/meshd/meshd/meshd/web/proxy/replay"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
@@ -22,13 +18,6 @@ import (
 const (
 	// maxTries is how many broken connections to tasks make a request fail. Failed dials do not count.
 	maxTries = 3
-	// retryPause is the delay before a retry when no task accepts connections.
-	retryPause = 100 * time.Millisecond
-	// waitTime is how long requests wait for a new task after the last one is gone. A service with one replica briefly has none
-	// during an update.
-	waitTime = 10 * time.Second
-	// holdTime is how long each request waits while the tasks are stopped for an operation on their volumes.
-	holdTime = 2 * time.Minute
 	// stickyCookie is the name of the cookie that ties a browser to a task.
 	stickyCookie = "mesh-task"
 )
@@ -37,135 +26,49 @@ const (
 func (x *exchange) forward() {
 	x.target.gauge.Add(1)
 	defer x.target.gauge.Add(-1)
+	r := x.request
 	if x.target.Sticky {
-		x.cookie = cookie(x.request)
+		x.cookie = cookie(r)
 	}
-	switch {
-	case x.simple():
-		x.relay()
-	case x.request.ProtoMajor == 2 && x.target.Protocol == route.H2C:
-		x.relayStream()
-	default:
-		x.reverse()
-	}
-}
-
-// reverse forwards the request with httputil.ReverseProxy. Unlike relay, it handles every kind of request.
-func (x *exchange) reverse() {
-	reverse := httputil.ReverseProxy{
-		Transport:      x,
-		Rewrite:        x.rewrite,
-		ModifyResponse: x.modifyResponse,
-		ErrorHandler:   func(_ http.ResponseWriter, _ *http.Request, err error) { x.errorPage(err) },
-		ErrorLog:       x.proxy.quiet,
-		BufferPool:     buffers{},
-	}
-	ctx, abort := context.WithCancel(x.request.Context())
-	defer abort()
-	defer x.watchAdmission(abort)()
-	x.request = duplex.Allow(&reverse, x.request)
-	reverse.ServeHTTP(x, x.request.WithContext(ctx))
-}
-
-// rewrite builds the request to the task. It replaces any forwarding headers that the client sent.
-func (x *exchange) rewrite(pr *httputil.ProxyRequest) {
-	out, h := pr.Out, pr.Out.Header
-	out.URL.Scheme, out.URL.Host, out.URL.RawQuery = "http", "task", pr.In.URL.RawQuery
-	for name, values := range pr.In.Header {
-		if x.replaces(name) {
-			delete(h, name)
-		} else if isForwardingHeader(name) {
-			h[name] = values // ReverseProxy has removed some
+	_, whole := r.Body.(*http1.Body)
+	whole = whole || r.ContentLength == 0
+	// After an upgrade to h2c, further requests would reach one task unchecked: for any path, and with a forged client address.
+	x.upgrade = x.plain != nil && whole && r.Header["Upgrade"] != nil && !httpguts.HeaderValuesContainsToken(r.Header["Upgrade"], "h2c") &&
+		httpguts.HeaderValuesContainsToken(r.Header["Connection"], "upgrade")
+	// A simple request is watched only if its response lasts, and the kernel judges the connections of calls.
+	simple := whole && !x.upgrade && x.target.Protocol == route.HTTP
+	if !simple && x.call == nil {
+		ctx, abort := context.WithCancel(r.Context()) // the server cancels it at the end, after the request has been counted
+		defer x.watchAdmission(abort)()
+		if x.request = r.WithContext(ctx); x.target.speaksHTTP2() && !x.upgrade {
+			x.peer().OnHalfClose(abort) // HTTP/2 cannot pass it on
+			defer x.peer().OnHalfClose(nil)
 		}
 	}
-	out.URL.Opaque = x.taskURL.Opaque
-	out.Host, out.URL.Path, out.URL.RawPath = x.taskHost, x.taskURL.Path, x.taskURL.RawPath
-	setHeaders(h, x.ownHeaders())
-	replay.HideKeys(h)
+	res, err := x.first()
+	if err != nil {
+		x.errorPage(err)
+		return
+	}
+	if body, ok := res.Body.(*upstream.Body); ok && simple {
+		body.Release = x.watchAdmission(body.Abort)
+	}
+	if x.peer().HalfClosed() { // the response may be the task's reaction to that, and so says nothing about it
+		defer func() { x.status = statusClientClosed }()
+	}
+	x.respond(res)
 }
 
-// origin returns the forwarding headers, which describe the client and its original request.
-func (x *exchange) origin() []route.Header {
-	if x.call != nil {
-		return x.callOrigin()
+// first returns the response that the client gets.
+func (x *exchange) first() (*http.Response, error) {
+	if x.request.URL.Path == healthWatchPath && x.isGRPC() {
+		return x.watchHealth()
 	}
-	proto, client, host := "http", x.client.String(), x.request.Host
-	if x.secure {
-		proto = "https"
+	res, err := x.RoundTrip(x.request)
+	if x.target.stats.woken.Load() != 0 {
+		return x.awaitApplication(res, err)
 	}
-	all := append(make([]route.Header, 0, 7),
-		route.Header{Name: "X-Forwarded-For", Value: client},
-		route.Header{Name: "X-Real-Ip", Value: client},
-		route.Header{Name: "X-Forwarded-Proto", Value: proto},
-		route.Header{Name: "X-Forwarded-Host", Value: host},
-		route.Header{Name: "X-Forwarded-Port", Value: x.publicPort()},
-	)
-	if x.target.Strip {
-		all = append(all, route.Header{Name: "X-Forwarded-Prefix", Value: x.target.Path})
-	}
-	if x.client.Is6() {
-		client = `"[` + client + `]"`
-	}
-	return append(all, route.Header{Name: "Forwarded", Value: "for=" + client + `;host="` + host + `";proto=` + proto})
-}
-
-// replaces reports whether the task must not get a header as the client sent it.
-func (x *exchange) replaces(name string) bool {
-	if x.call != nil {
-		return name == "X-Forwarded-For"
-	}
-	return isForwardingHeader(name)
-}
-
-// isForwardingHeader reports whether name is a forwarding header, which clients must not be able to set. It treats _ and . as -, because
-// CGI and PHP do not distinguish them.
-func isForwardingHeader(name string) bool {
-	if strings.IndexByte(name, '_') >= 0 || strings.IndexByte(name, '.') >= 0 {
-		name = http.CanonicalHeaderKey(strings.ReplaceAll(strings.ReplaceAll(name, "_", "-"), ".", "-"))
-	}
-	switch name {
-	case "Forwarded", "X-Real-Ip", "X-Client-Ip", "True-Client-Ip", "X-Original-Url", "X-Rewrite-Url":
-		return true
-	}
-	return strings.HasPrefix(name, "X-Forwarded-")
-}
-
-// stripPrefix removes a route's path prefix from the path of u.
-func stripPrefix(u *url.URL, prefix string) {
-	if !strings.HasPrefix(u.Path, prefix) || u.RawPath != "" && !strings.HasPrefix(u.RawPath, prefix) {
-		u.Path, u.RawPath = route.Clean(u.Path), "" // the path is not canonical, such as /x/../api
-	}
-	u.Path, u.RawPath = strings.TrimPrefix(u.Path, prefix), strings.TrimPrefix(u.RawPath, prefix)
-	if !strings.HasPrefix(u.Path, "/") {
-		u.Path = "/" + u.Path
-	}
-	if u.RawPath != "" && !strings.HasPrefix(u.RawPath, "/") {
-		u.RawPath = "/" + u.RawPath
-	}
-}
-
-// modifyResponse adjusts a task's response: it sets the route's headers and the sticky cookie, and applies compression.
-func (x *exchange) modifyResponse(res *http.Response) error {
-	if res.StatusCode == http.StatusSwitchingProtocols {
-		x.status = res.StatusCode // WriteHeader is not called
-		return nil
-	}
-	if x.call == nil {
-		delete(res.Header, "Alt-Svc") // it would advertise the task's own ports
-	}
-	x.editResponse(res.Header)
-	if x.target.Sticky && x.cookie != x.backend.cookie {
-		path := x.target.Path
-		if path == "" || x.target.Match == route.Prefix {
-			path = "/"
-		}
-		c := http.Cookie{Name: stickyCookie, Value: x.backend.cookie, Path: path, HttpOnly: true, Secure: x.secure, SameSite: http.SameSiteLaxMode}
-		res.Header.Add("Set-Cookie", c.String())
-	}
-	if x.target.Compress {
-		compress(x.request, res)
-	}
-	return nil
+	return res, err
 }
 
 // cookie returns the value of the request's sticky session cookie, or "" if there is none.
@@ -189,9 +92,9 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	if x.target.Protocol == route.Proxy {
 		r = r.WithContext(x.withOrigin(r.Context()))
 	}
-	var body *replay.Body
-	if x.message == nil && r.Body != nil {
-		body = x.replayable(r)
+	var body *replay.Body // HTTP/1 reads a body only once the task has accepted the connection, and never repeats it
+	if r.ContentLength != 0 && x.target.speaksHTTP2() && !x.upgrade {
+		body = x.replayable()
 		defer body.Commit()
 	}
 	x.target.stats.budget.Earn()
@@ -213,13 +116,19 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			continue
 		}
 		x.backend = b
-		res, err := b.send(pool, attempt, x.message)
+		res, err := x.send(pool, attempt)
 		if err == nil {
 			x.responded, x.view = true, nil // a response may stream for days, and must not keep the whole state alive
+			if res.StatusCode < http.StatusMultipleChoices {
+				x.target.stats.begun.Add(1)
+			}
 			return res, nil
 		}
-		failed = err
-		if r.Context().Err() != nil || timedOut(err) || x.expired() {
+		failed, x.refused = err, errors.Is(err, syscall.ECONNREFUSED)
+		if r.Context().Err() != nil && b.frozen() && x.call != nil {
+			x.judgeTask(true)
+		}
+		if r.Context().Err() != nil || x.isFinal(err) {
 			return nil, err
 		}
 		if replay.Unsent(err) && unsent < maxTries { // the only task may just want a new connection
@@ -229,7 +138,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		b.markFailed(x.call == nil || x.judgeTask(true))
 		if !errors.Is(err, errDial) && !replay.Unsent(err) {
-			if broken++; r.ContentLength != 0 || !upstream.SafeMethod(r.Method) || broken == maxTries || !x.target.stats.budget.Spend() {
+			if broken++; !upstream.Repeatable(r) || broken == maxTries || !x.target.stats.budget.Spend() {
 				return nil, err
 			}
 		}
@@ -238,86 +147,26 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
+// isFinal reports whether an attempt has failed in a way that neither blames the task nor allows another attempt.
+func (x *exchange) isFinal(err error) bool {
+	return timedOut(err) || x.expired() || x.left() && !errors.Is(err, errDial) || errors.Is(err, upstream.ErrStale) || isBadBody(err)
+}
+
+// isBadBody reports whether an attempt has failed because of the request's body.
+func isBadBody(err error) bool {
+	return errors.Is(err, upstream.ErrUpload) || errors.Is(err, http1.ErrMalformed) || errors.As(err, new(*http.MaxBytesError))
+}
+
+// retry gives up a response, so that RoundTrip can be called again.
+func (x *exchange) retry(res *http.Response) bool {
+	res.Body.Close()
+	x.backend.active.Add(-1)
+	x.responded = false
+	return x.follow()
+}
+
 // timedOut reports whether a task received a request and did not respond in time.
 func timedOut(err error) bool {
 	var late net.Error
 	return !errors.Is(err, errDial) && errors.As(err, &late) && late.Timeout()
 }
-
-// await waits before a retry when all tasks have been tried or there are none. It reports whether to retry: a starting task needs
-// a moment before it responds, but clients should not wait for tasks that never do.
-func (x *exchange) await(ctx context.Context, tried []*backend) bool {
-	t := x.target
-	since, pause := t.emptySince, waitTime
-	for _, b := range tried {
-		if pause = retryPause; t.sleep.Wait > 0 { // a task that has just woken is about to listen
-			pause = min(retryPause, time.Millisecond+time.Since(b.created)/20)
-		}
-		if first := time.Unix(0, b.failing.Load()); first.After(since) {
-			since = first
-		}
-	}
-	limit := waitTime
-	if t.held && !x.login {
-		since, limit = x.start, holdTime
-	} else if t.sleep.Wait > 0 {
-		x.waiting = cmp.Or(x.waiting, time.Now())
-		since, limit = x.waiting, t.sleep.Wait
-		pause = min(pause, limit-time.Since(since)+time.Millisecond)
-	}
-	if t.sleep.Sleeping {
-		pause = min(pause, gauge.WakeInterval)
-		x.wake(ctx)
-	}
-	// Callers have limits of their own, so that one cannot take the places of the others.
-	if time.Since(since) > limit || x.call == nil && t.stats.waiting.Load() >= maxWaiting || x.call != nil && t.callee == x.call.direct {
-		return false
-	}
-	t.stats.waiting.Add(1)
-	defer t.stats.waiting.Add(-1)
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-x.view.replaced:
-		x.view = x.proxy.view.Load()
-		if x.call != nil {
-			t = x.call.target(x.view, x.request)
-			x.target.stats.active.Add(-1)
-			t.stats.active.Add(1)
-		} else if t = x.view.targets[t.key]; t == nil || t.problem != "" || t.Protocol != x.target.Protocol || !x.login && !x.admission().valid(x.view) {
-			return false
-		}
-		x.target = t
-	case <-timer.C:
-	case <-ctx.Done():
-		return false
-	}
-	return true
-}
-
-// wake asks meshd to wake the target, unless another request has just done so.
-func (x *exchange) wake(ctx context.Context) {
-	if x.proxy.cfg.Wake == nil || !x.target.gauge.WakeDue() {
-		return
-	}
-	cause := "a request from " + x.client.String()
-	if x.caller != nil {
-		cause = "a call from " + x.client.String()
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	_ = x.proxy.cfg.Wake(ctx, x.target.service.ID, cause) // repeated while a request waits
-}
-
-// buffers implements httputil.BufferPool.
-type buffers struct{}
-
-const bufferSize = 32 << 10
-
-var bufferPool = sync.Pool{New: func() any { return new([bufferSize]byte) }}
-
-// Get implements httputil.BufferPool.
-func (buffers) Get() []byte { return bufferPool.Get().(*[bufferSize]byte)[:] }
-
-// Put implements httputil.BufferPool.
-func (buffers) Put(b []byte) { bufferPool.Put((*[bufferSize]byte)(b)) }

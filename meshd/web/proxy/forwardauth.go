@@ -40,7 +40,7 @@ func (x *exchange) authorize() bool {
 	defer cancel()
 	server, question := x.target.auth, x.authRequest(ctx)
 	var via http.RoundTripper = outside
-	ask := &exchange{proxy: x.proxy, view: x.view, request: question, client: x.client, target: server.target, login: true}
+	ask := &exchange{proxy: x.proxy, view: x.view, request: question, start: x.start, client: x.client, target: server.target, login: true}
 	if server.target != nil {
 		via = ask
 	} else {
@@ -60,7 +60,7 @@ func (x *exchange) authorize() bool {
 		x.page(http.StatusServiceUnavailable, "The server that checks your login did not respond. Try again soon.")
 		return false
 	}
-	removeHops(res.Header)
+	x.removeHops(res.Header)
 	if res.StatusCode >= http.StatusMultipleChoices {
 		x.deny(res)
 		return false
@@ -78,7 +78,7 @@ func (x *exchange) authorize() bool {
 // authRequest returns the request for the authentication server. It has the client's headers and no body.
 func (x *exchange) authRequest(ctx context.Context) *http.Request {
 	h := x.request.Header.Clone()
-	removeHops(h)
+	x.removeHops(h)
 	if credentials := x.request.Header["Proxy-Authorization"]; credentials != nil {
 		h["Proxy-Authorization"] = credentials // Authelia reads it
 	}
@@ -99,7 +99,6 @@ var notForAuth = route.HeaderNames{"Content-Length", "Expect", "X-Original-*"}
 
 // deny sends the response of the authentication server to the client. It is usually a redirect to a login page.
 func (x *exchange) deny(res *http.Response) {
-	delete(res.Header, "Alt-Svc")
 	x.editResponse(res.Header)
 	maps.Copy(x.Header(), res.Header)
 	x.WriteHeader(res.StatusCode)

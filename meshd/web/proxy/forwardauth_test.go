@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -55,6 +56,18 @@ func TestForwardAuth(t *testing.T) {
 		if got := answerTo(n.client(), req); !strings.HasSuffix(got, "upload") {
 			t.Errorf("want the body at the task, got %s", got)
 		}
+	}
+}
+
+// A question goes to another task of the server if one refuses it, also for a call of gRPC with a deadline.
+func TestForwardAuthTriesAllTasks(t *testing.T) {
+	n := newNode(t)
+	for i := range 20 {
+		down := task(t, fmt.Sprint("down", i), nil)
+		down.Forwards[80] = netip.MustParseAddrPort(freeAddress(t))
+		n.serve(service("app", "host=a.example tls=off forward-auth=login", task(t, "app", mirror)),
+			service("login", "auth-server=/", down, task(t, "up", says(""))))
+		n.expect("a.example/", "=200", "Grpc-Timeout: 1H")
 	}
 }
 

@@ -74,7 +74,7 @@ func (h *health) run(ctx context.Context, b *backend) {
 			failures = 0
 		} else {
 			failures++
-			wait = healthRetry
+			wait = min(healthRetry, retryPause/10+time.Since(b.created)/8) // clients may wait for a new task
 		}
 		if failures == 0 || failures == healthFailures {
 			h.mu.Lock()
@@ -97,7 +97,7 @@ func (h *health) probe(ctx context.Context, b *backend) bool {
 	}
 	req.Host = h.host
 	req.Header.Set("User-Agent", "meshd health check")
-	res, err := b.roundTrip(req)
+	res, err := b.ask(req)
 	if err != nil {
 		return false
 	}

@@ -3,8 +3,11 @@ package proxy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -13,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/proxy/stall"
 )
 
 // binding is an address to listen on.
@@ -67,6 +71,21 @@ func (p *Proxy) listen(s web.State) {
 		p.open(b, p.listeners[b])
 	}
 	p.checkPorts()
+}
+
+// takenPorts returns web.Vitals.Taken.
+func (p *Proxy) takenPorts(v *view) map[uint16]string {
+	secure := slices.ContainsFunc(slices.Collect(maps.Values(v.targets)), func(t *target) bool { return !t.Plain })
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	taken := map[uint16]string{}
+	for b, l := range p.listeners {
+		port := uint16(portOf([]string{b.Address}))
+		if service := v.state.Published[port]; (service != "" || errors.Is(l.err, unix.EADDRINUSE)) && (secure || !b.TLS) {
+			taken[port] = service
+		}
+	}
+	return taken
 }
 
 // open opens the sockets of l that are not open yet.
@@ -140,7 +159,7 @@ func (l *listener) close() {
 func setUserTimeout(_, _ string, c syscall.RawConn) error {
 	var err error
 	cerr := c.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(stallTime/time.Millisecond))
+		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(stall.Time/time.Millisecond))
 	})
 	return cmp.Or(cerr, err)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
+	"github.com/meshd/meshd/meshd/web/route"
 )
 
 // This file determines the client's address, and passes it over the PROXY protocol to tasks that are configured for it. Load
@@ -124,4 +125,50 @@ func sendProxyHeader(ctx context.Context, conn net.Conn) error {
 	}
 	_, err := header.WriteTo(conn)
 	return err
+}
+
+// origin returns the forwarding headers, which describe the client and its original request.
+func (x *exchange) origin() []route.Header {
+	if x.call != nil {
+		return x.callOrigin()
+	}
+	proto, client, host := "http", x.client.String(), x.request.Host
+	if x.secure {
+		proto = "https"
+	}
+	all := append(make([]route.Header, 0, 7),
+		route.Header{Name: "X-Forwarded-For", Value: client},
+		route.Header{Name: "X-Real-Ip", Value: client},
+		route.Header{Name: "X-Forwarded-Proto", Value: proto},
+		route.Header{Name: "X-Forwarded-Host", Value: host},
+		route.Header{Name: "X-Forwarded-Port", Value: x.publicPort()},
+	)
+	if x.target.Strip {
+		all = append(all, route.Header{Name: "X-Forwarded-Prefix", Value: x.target.Path})
+	}
+	if x.client.Is6() {
+		client = `"[` + client + `]"`
+	}
+	return append(all, route.Header{Name: "Forwarded", Value: "for=" + client + `;host="` + host + `";proto=` + proto})
+}
+
+// replaces reports whether the task must not get a header as the client sent it.
+func (x *exchange) replaces(name string) bool {
+	if x.call != nil {
+		return name == "X-Forwarded-For"
+	}
+	return isForwardingHeader(name)
+}
+
+// isForwardingHeader reports whether name is a forwarding header, which clients must not be able to set. It treats _ and . as -, because
+// CGI and PHP do not distinguish them.
+func isForwardingHeader(name string) bool {
+	if strings.IndexByte(name, '_') >= 0 || strings.IndexByte(name, '.') >= 0 {
+		name = http.CanonicalHeaderKey(strings.ReplaceAll(strings.ReplaceAll(name, "_", "-"), ".", "-"))
+	}
+	switch name {
+	case "Forwarded", "X-Real-Ip", "X-Client-Ip", "True-Client-Ip", "X-Original-Url", "X-Rewrite-Url":
+		return true
+	}
+	return strings.HasPrefix(name, "X-Forwarded-")
 }

@@ -19,7 +19,6 @@ package proxy
 import (
 	"context"
 	"crypto/tls"
-	"io"
 	"log"
 	"log/slog"
 	"net"
@@ -42,6 +41,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/proxy/accesslog"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
 	"github.com/meshd/meshd/meshd/web/proxy/h3"
+	"github.com/meshd/meshd/meshd/web/proxy/stall"
 	"github.com/meshd/meshd/meshd/web/recent"
 )
 
@@ -63,7 +63,6 @@ type Proxy struct {
 	view    atomic.Pointer[view]
 	certs   *certificates.Provider
 	access  atomic.Pointer[accesslog.Log]
-	quiet   *log.Logger
 	clients *clients.Counter
 	streams streams
 	figures measure.Table
@@ -77,6 +76,7 @@ type Proxy struct {
 	callers     map[callerKey]*caller
 	inherited   map[callerKey][]net.Listener             // from the predecessor, until they are served
 	unserved    atomic.Pointer[map[string]web.CallFault] // the callers without a listener, by task
+	recheck     *time.Timer                              // fires when closed ports of callees are probed again
 	idleSince   time.Time                                // since when there have been no services, or zero
 	predecessor string                                   // the socket of the proxy that this one has replaced, or empty
 	leaving     atomic.Bool
@@ -98,12 +98,12 @@ func Run(ctx context.Context, cfg Config) error {
 func newProxy(cfg Config) (*Proxy, error) {
 	p := &Proxy{cfg: cfg, clients: clients.NewCounter(), listeners: map[binding]*listener{}, idleSince: time.Now()}
 	p.callers, p.inherited = map[callerKey]*caller{}, map[callerKey][]net.Listener{}
+	p.recheck = time.NewTimer(idleExit)
 	p.streams.open = map[*admission]func(){}
 	var err error
 	if p.certs, err = certificates.New(cfg.Storage, cfg.Logger); err != nil {
 		return nil, err
 	}
-	p.quiet = log.New(io.Discard, "", 0)
 	p.view.Store(newView(web.State{}, nil))
 
 	encryption := &tls.Config{
@@ -129,9 +129,9 @@ func newProxy(cfg Config) (*Proxy, error) {
 
 func (p *Proxy) server() *http.Server {
 	s := &http.Server{
-		Handler: p, ReadHeaderTimeout: headerTime, WriteTimeout: streamTime, IdleTimeout: idleTime, MaxHeaderBytes: maxHeader, ConnState: p.clients.Track,
+		Handler: p, ReadHeaderTimeout: headerTime, WriteTimeout: stall.StreamTime, IdleTimeout: idleTime, MaxHeaderBytes: maxHeader, ConnState: p.clients.Track,
 		ErrorLog: log.New(panics{p.cfg.Logger}, "", 0), Protocols: new(http.Protocols),
-		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReadFrameSize: maxFrame, WriteByteTimeout: stallTime},
+		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReadFrameSize: maxFrame, WriteByteTimeout: stall.Time},
 	}
 	s.Protocols.SetHTTP1(true)
 	s.Protocols.SetHTTP2(true)
@@ -178,7 +178,7 @@ func (p *Proxy) apply(ctx context.Context, s web.State) {
 	var gone []*backend
 	for d, b := range before.backends {
 		if now.backends[d] != b {
-			b.closed.Store(true)
+			b.close()
 			gone = append(gone, b)
 		}
 	}

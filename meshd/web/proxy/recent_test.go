@@ -55,9 +55,15 @@ func TestVerdictSeesHangsButNoLongPolls(t *testing.T) {
 		path   string
 		status int
 		took   time.Duration
-	}{{"/impatient", statusClientClosed, time.Millisecond}, {"/hangs", statusClientClosed, time.Second}, {"/poll", 200, time.Minute}, {"/poll", statusClientClosed, time.Second}} {
+	}{
+		{"/impatient", statusClientClosed, time.Millisecond}, {"/half-closed", statusClientClosed, time.Second},
+		{"/hangs", statusClientClosed, time.Second}, {"/poll", 200, time.Minute}, {"/poll", statusClientClosed, time.Second},
+	} {
 		x := &exchange{ResponseWriter: httptest.NewRecorder(), proxy: p, target: to, backend: &backend{}, request: httptest.NewRequest(http.MethodGet, r.path, nil)}
 		x.start, x.status, x.latency, x.responded = time.Now(), r.status, r.took, r.status == http.StatusOK
+		if r.path == "/half-closed" { // a long download
+			x.latency, x.responded = time.Millisecond, true
+		}
 		x.remember(r.took)
 	}
 	w := httptest.NewRecorder()

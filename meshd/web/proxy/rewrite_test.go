@@ -80,6 +80,16 @@ func TestHeaderRules(t *testing.T) {
 		"X-Tenant: forged", "X_Tenant: forged", "X.Forwarded.Tls.Client.Subject: forged", "Authorization: forged", "Connection: X-Tenant")
 }
 
+// A rule that matches the length of a body must not turn that body into a second request.
+func TestHeaderRulesKeepTheLength(t *testing.T) {
+	n := newNode(t)
+	n.serve(service("a", "host=a.example tls=off request-header.Content_Length=1", task(t, "app", mirror)))
+	got := textOf(n.client().Post("http://a.example/", "text/plain", strings.NewReader("order")))
+	if !strings.Contains(got, "Content-Length: 5") {
+		t.Errorf("the task has got no length: %s", got)
+	}
+}
+
 func TestUsersInALabel(t *testing.T) {
 	n := newNode(t)
 	n.put(web.State{Secrets: map[string][]byte{"more": []byte("md5:$1$y9AnV/3Y$M2AmJahGN7N5E4B8vRApK.")}, Services: []web.Service{

@@ -13,10 +13,31 @@ import (
 	"time"
 
 	"golang.org/x/net/http/httpguts"
+	"golang.org/x/net/http2"
 
 	"github.com/meshd/meshd/meshd/web/http1"
+	"github.com/meshd/meshd/meshd/web/proxy/grpcstatus"
+	"github.com/meshd/meshd/meshd/web/proxy/stall"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
+)
+
+// Limits on clients. docs/limits.md lists them, with those of the packages below.
+const (
+	// headerTime is how long a client may take to send the headers of a request.
+	headerTime = 10 * time.Second
+	// idleTime is how long a keep-alive connection may be idle. Browsers close theirs after one to five minutes.
+	idleTime = 120 * time.Second
+	// pingTime is the interval of pings on a silent HTTP/3 connection, which would otherwise time out with its open streams.
+	pingTime = 15 * time.Second
+	// maxHeader is the maximum size of a request's headers. A single cookie may be 4 KiB.
+	maxHeader = 64 << 10
+	// maxStreams limits concurrent requests on one HTTP/2 or HTTP/3 connection.
+	maxStreams = 250
+	// maxFrame is the maximum size of an HTTP/2 frame. The server allocates a whole frame even if the client sends only part of it.
+	maxFrame = 16 << 10
+	// maxWaiting is how many requests of a route may wait for a task.
+	maxWaiting = 1000
 )
 
 // healthPath is answered for every host name, so that load balancers in front can check the node.
@@ -24,7 +45,7 @@ const healthPath = "/.well-known/mesh/health"
 
 // ServeHTTP implements http.Handler.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	x := &exchange{ResponseWriter: w, proxy: p, request: r, view: p.view.Load(), start: time.Now()}
+	x := newExchange(p, w, r)
 	x.findOrigin()
 	if r.ProtoMajor > 1 {
 		defer p.clients.End(x.client)
@@ -32,8 +53,8 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler) // a response would hold memory until the client reads it
 		}
 	}
-	x.stall.begin(w, r.ProtoMajor)
-	defer x.stall.end(r.ProtoMajor)
+	x.stall.Begin(w, r.ProtoMajor)
+	defer x.stall.End(r.ProtoMajor)
 	p.clients.Requests.Add(1)
 	defer x.done()
 	if (p.leaving.Load() || x.handedOver()) && r.ProtoMajor < 3 && r.Header.Get("Upgrade") == "" {
@@ -75,6 +96,7 @@ func (x *exchange) route() {
 	}
 	r := x.request
 	x.host = hostOf(r.Host)
+	keepEscapes(r.URL)
 	at := x.view.places[x.view.table.Match(x.host, r.URL.Path)]
 	var t *target
 	if at != nil {
@@ -106,20 +128,15 @@ func (x *exchange) route() {
 		return
 	}
 	x.editRequest()
-	if httpguts.HeaderValuesContainsToken(r.Header["Upgrade"], "h2c") {
-		// After the upgrade, further requests would reach the task unchecked: for any path, and with a forged client address.
-		delete(r.Header, "Upgrade")
-	}
-	if whole, ok := r.Body.(*http1.Body); ok {
-		x.body = whole.Bytes
-	} else if r.ContentLength != 0 && !x.streams() {
-		defer func(own io.ReadCloser) { r.Body = own }(r.Body) // so that the server sees an unread rest, and closes gently
-		r.Body = &stallTimeoutBody{ReadCloser: r.Body, watch: &x.stall, limit: max(stallTime, t.Timeout)}
+	x.taskPath = x.routedPath()
+	_, whole := r.Body.(*http1.Body)
+	if !whole && r.ContentLength != 0 && !x.streams() {
+		r.Body = x.stall.Limit(r.Body, max(stall.Time, t.Timeout))
 	}
 	if r.ProtoMajor == 3 && r.ContentLength < 0 && upstream.SafeMethod(r.Method) {
 		probeBody(r)
 	}
-	if r.ContentLength != 0 && t.MaxBody > 0 {
+	if r.ContentLength < 0 && t.MaxBody > 0 { // admit has checked a known length
 		r.Body = http.MaxBytesReader(x, r.Body, t.MaxBody)
 	}
 	x.forward()
@@ -193,10 +210,10 @@ func (x *exchange) secured() bool {
 		x.page(http.StatusNotFound, "This address is served over HTTP only, without encryption.")
 	case x.request.TLS != nil && !x.proxy.certs.Ready(x.host) && x.view.table.HasHost(x.host): // a default route has no certificate
 		x.Header().Set("Retry-After", "10")
-		t.stats.unserved.Add(1)
+		x.unserved = true
 		x.page(http.StatusServiceUnavailable, "There is no certificate for this address yet. It is being ordered, or the administrator sees with meshctl http ls what is missing.")
 	case !x.secure && !t.Plain && !t.OptionalTLS && (t.users != nil || t.auth != nil):
-		t.stats.unserved.Add(1)
+		x.unserved = true
 		x.page(http.StatusServiceUnavailable, "This address needs a password, and there is no certificate yet to protect it.")
 	default:
 		return true
@@ -281,17 +298,29 @@ func probeBody(r *http.Request) {
 func (x *exchange) errorPage(err error) {
 	var size *http.MaxBytesError
 	switch {
-	case x.request.Context().Err() != nil:
+	case x.request.Context().Err() != nil, x.backend != nil && x.left() && !errors.Is(err, errDial):
+		if x.plain != nil { // a client that still reads learns that there is no response
+			x.status = statusClientClosed
+			panic(http.ErrAbortHandler)
+		}
 		x.WriteHeader(statusClientClosed)
+	case errors.Is(err, upstream.ErrStale):
+		// The client sees what it would see directly, and its own rules decide whether it repeats the request.
+		x.status = http.StatusBadGateway
+		panic(http.ErrAbortHandler)
 	case errors.As(err, &size):
 		x.page(http.StatusRequestEntityTooLarge, fmt.Sprintf("The request is too large: at most %d bytes are allowed.", size.Limit))
+	case isBadBody(err):
+		x.page(http.StatusBadRequest, "The body of the request is not valid.")
+	case x.isGRPC() && errors.As(err, new(http2.StreamError)):
+		x.grpcPage(grpcstatus.OfBreak(err, x.expired()))
 	case x.target.sleep.Wait > 0 && (errors.Is(err, errNoTask) || errors.Is(err, errDial)):
 		x.Header().Set("Retry-After", "5")
-		x.target.stats.unserved.Add(1)
+		x.unserved = true
 		x.page(http.StatusServiceUnavailable, "The service sleeps when it is not used, and has not started in time. Try again soon.")
 	case errors.Is(err, errNoTask):
 		x.Header().Set("Retry-After", "5")
-		x.target.stats.unserved.Add(1)
+		x.unserved = true
 		x.page(http.StatusServiceUnavailable, "The service has no running task at the moment. Try again soon.")
 	case x.call != nil:
 		x.page(http.StatusBadGateway, x.callError(err))
@@ -305,10 +334,8 @@ func (x *exchange) errorPage(err error) {
 // page writes a short plain-text response.
 func (x *exchange) page(status int, text string) {
 	h := x.Header()
-	if x.grpcCall() {
-		h.Set("Content-Type", "application/grpc")
-		x.setGRPCStatus("", text)
-		x.WriteHeader(http.StatusOK)
+	if x.call != nil && x.isGRPC() {
+		x.grpcPage(grpcstatus.Unanswered(text, x.expired()))
 		return
 	}
 	if x.target != nil {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -88,4 +89,38 @@ func TestSleepEndsWithACall(t *testing.T) {
 	c.awaitWake(id)
 	c.change(func(s *web.Callee) { s.Sleeping = false })
 	c.contains(<-got, "SERVING")
+}
+
+// A front server responds with 502 until its application is up. Only safe requests are repeated, and only until one has succeeded.
+func TestWakeWaitsForTheApplication(t *testing.T) {
+	var failures atomic.Int64
+	n := newNode(t)
+	s := service("a", "host=a.example tls=off", task(t, "a", func(w http.ResponseWriter, _ *http.Request) {
+		if failures.Add(-1) >= 0 {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+	}))
+	wake := func(wait time.Duration) {
+		for _, s.Sleep = range []web.Sleep{{Wait: wait, Sleeping: true}, {Wait: wait}} {
+			n.serve(s)
+		}
+	}
+	expect := func(method string, failing int64, want int) {
+		t.Helper()
+		failures.Store(failing)
+		req, _ := http.NewRequest(method, "http://a.example/", nil)
+		res, err := n.client().Do(req)
+		n.must(err)
+		if res.Body.Close(); res.StatusCode != want {
+			t.Errorf("%s with %d failures: got %d, want %d", method, failing, res.StatusCode, want)
+		}
+	}
+	wake(deadline)
+	expect("POST", 1, http.StatusBadGateway)
+	expect("GET", 3, http.StatusOK)
+	expect("GET", 1, http.StatusBadGateway)
+	wake(deadline)
+	expect("GET", 2, http.StatusOK)
+	wake(300 * time.Millisecond)
+	expect("GET", 1000, http.StatusBadGateway)
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/caddyserver/certmagic"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"github.com/meshd/meshd/meshd/web/proxy/stall"
 )
 
 // full is a ResponseWriter whose client never reads.
@@ -37,13 +39,13 @@ func TestClientThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const pause = 90 * time.Second
 		x := exchange{ResponseWriter: full{ended: make(chan struct{})}, request: &http.Request{ProtoMajor: 2}}
-		x.stall.begin(x.ResponseWriter, 2)
+		x.stall.Begin(x.ResponseWriter, 2)
 		time.Sleep(pause) // a task may be slow
 		start := time.Now()
-		if _, err := x.Write([]byte("answer")); err == nil || time.Since(start) != stallTime {
+		if _, err := x.Write([]byte("answer")); err == nil || time.Since(start) != stall.Time {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
-		x.stall.end(2)
+		x.stall.End(2)
 	})
 }
 
@@ -100,7 +102,7 @@ func TestClientWithoutRoom(t *testing.T) {
 			case *http2.DataFrame:
 				t.Fatal("data without room for it")
 			case *http2.RSTStreamFrame:
-				if took := time.Since(start); took < stallTime || took > streamTime {
+				if took := time.Since(start); took < stall.Time || took > stall.StreamTime {
 					t.Errorf("%v after %v", f, took)
 				}
 				return

@@ -16,9 +16,10 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/attempts"
 	"github.com/meshd/meshd/meshd/web/measure"
 	"github.com/meshd/meshd/meshd/web/proxy/accesslog"
-	"github.com/meshd/meshd/meshd/web/proxy/clients"
+	"github.com/meshd/meshd/meshd/web/proxy/grpcstatus"
 	"github.com/meshd/meshd/meshd/web/proxy/replay"
 	"github.com/meshd/meshd/meshd/web/recent"
 )
@@ -41,34 +42,16 @@ func (x *exchange) outcome() outcome {
 	switch {
 	case x.status == http.StatusServiceUnavailable && x.Header()["Retry-After"] != nil:
 		return outcomeShed
-	case x.status >= http.StatusInternalServerError, x.status == http.StatusOK && blamesServer(x.grpcStatus()):
+	case x.status == statusClientClosed && x.backend != nil && x.backend.frozen():
 		return outcomeFailed
-	case x.status == statusClientClosed, x.undelivered, x.aborted && x.request.Context().Err() != nil:
+	case x.status >= http.StatusInternalServerError, x.status == http.StatusOK && grpcstatus.BlamesServer(x.Header()):
+		return outcomeFailed
+	case x.status == statusClientClosed, x.undelivered, x.aborted && x.left():
 		return outcomeAbandoned
 	case x.aborted:
 		return outcomeFailed
 	}
 	return outcomeSucceeded
-}
-
-// grpcStatus returns the status of a finished gRPC response, or "" if there is none.
-func (x *exchange) grpcStatus() string {
-	h := x.Header()
-	for _, name := range [...]string{http.TrailerPrefix + "Grpc-Status", "Grpc-Status"} {
-		if values := h[name]; len(values) > 0 {
-			return values[0]
-		}
-	}
-	return ""
-}
-
-// blamesServer reports whether a gRPC status corresponds to a 5xx of HTTP.
-func blamesServer(status string) bool {
-	switch status {
-	case "2", "4", "12", "13", "14", "15": // unknown, deadline exceeded, unimplemented, internal, unavailable, data loss
-		return true
-	}
-	return false
 }
 
 // done counts and logs a request. It must be deferred directly, to notice an aborted response.
@@ -88,6 +71,7 @@ func (x *exchange) done() {
 			x.proxy.figures.Record(x.start.Add(took), x.series(), x.result(), cmp.Or(x.latency, took))
 		}
 		x.remember(took)
+		x.countAttempt(took)
 	}
 	if l := x.proxy.access.Load(); l != nil {
 		e := accesslog.Entry{Client: x.client, User: x.user, Host: x.host, Start: x.start, Took: took, Status: x.status, Written: x.written}
@@ -97,9 +81,6 @@ func (x *exchange) done() {
 		l.Write(x.request, e)
 	}
 	x.proxy.clients.Requests.Add(-1)
-	if x.hijacked != nil {
-		x.proxy.clients.Disconnect(clients.Of(x.hijacked))
-	}
 }
 
 func (x *exchange) series() measure.Key {
@@ -140,8 +121,14 @@ func (p *Proxy) handleUse(w http.ResponseWriter, _ *http.Request) {
 	v := p.view.Load()
 	p.mu.Unlock()
 	out, sleep := map[string]web.Use{}, v.state.Sleep()
+	busy := map[string]bool{}
+	for _, b := range v.backends {
+		busy[b.task] = busy[b.task] || b.active.Load() > 0
+	}
+	tasks := v.state.TasksAmong(busy)
 	for id, g := range v.gauges {
 		u := g.Read()
+		u.Busy = tasks[id]
 		sleeping, known := sleep[id]
 		u.Awake = known && !sleeping
 		out[id] = u
@@ -187,6 +174,41 @@ func (x *exchange) remember(took time.Duration) {
 	x.proxy.recent.Add(x.target.service.ID, r, x.start.Add(took))
 }
 
+// countAttempt counts a request for the list of problems.
+func (x *exchange) countAttempt(took time.Duration) {
+	s, r := x.target.stats, attempts.Succeeded
+	if x.responded {
+		x.backend.answered.Store(x.start.Add(took).UnixNano())
+	}
+	switch o := x.outcome(); {
+	case x.unserved, x.status == statusClientClosed && x.backend == nil && len(x.target.backends) == 0 && x.target.sleep.Wait == 0:
+		s.unserved.Add(1)
+		return
+	case x.refused && !x.responded:
+		r = attempts.Refused
+	case x.backend != nil && (x.hung(took) || x.frozen(took)), x.status == http.StatusGatewayTimeout && !x.responded:
+		r = attempts.Silent
+	case x.status == statusClientClosed, x.status == http.StatusOK && x.responded && x.backend.closed.Load(): // a stream ends with its task
+		return
+	case o == outcomeFailed, o == outcomeShed:
+		r = attempts.Broken
+	case x.status >= http.StatusBadRequest:
+		r = attempts.Rejected
+	case x.status >= http.StatusMultipleChoices:
+		r = attempts.Redirected
+	}
+	s.attempts.Add(x.client, r, 1)
+}
+
+// frozen reports whether the client gave up on a task that has not responded to anybody for much longer than a long poll takes.
+func (x *exchange) frozen(took time.Duration) bool {
+	if x.status != statusClientClosed || took < hangTime {
+		return false
+	}
+	silence := min(time.Since(x.backend.created), time.Since(time.Unix(0, x.backend.answered.Load())))
+	return silence > 2*time.Duration(x.target.stats.slowest.Load())
+}
+
 // hangTime is a little less than the shortest common timeout of clients.
 const hangTime = 900 * time.Millisecond
 
@@ -195,9 +217,12 @@ const hangTime = 900 * time.Millisecond
 func (x *exchange) hung(took time.Duration) bool {
 	slow := &x.target.stats.slow
 	if x.responded && x.latency >= hangTime {
-		slow.Store(time.Now().Unix())
+		before := time.Unix(slow.Swap(time.Now().Unix()), 0)
+		if slowest := &x.target.stats.slowest; time.Since(before) > recent.Span || int64(x.latency) > slowest.Load() {
+			slowest.Store(int64(min(x.latency, recent.Span)))
+		}
 	}
-	return x.status == statusClientClosed && took >= hangTime && time.Since(time.Unix(slow.Load(), 0)) > recent.Span
+	return x.status == statusClientClosed && !x.responded && took >= hangTime && time.Since(time.Unix(slow.Load(), 0)) > recent.Span
 }
 
 // awaitsVerdict reports whether the task is new in an update that is being judged. An ejection would hide its errors until no old task is left.
@@ -216,6 +241,12 @@ type stats struct {
 	active    atomic.Int64
 	waiting   atomic.Int64 // for a task
 	slow      atomic.Int64 // the Unix time of the last response that needed hangTime to begin
+	slowest   atomic.Int64 // how long the slowest of those in a row has needed
+	begun     atomic.Int64 // the responses that have begun well; a stream may not end for days
+	woken     atomic.Int64 // the Unix time in nanoseconds of the last wake, or zero
+	up        atomic.Int64 // the same for when the application was found to be up after a wake
+	listened  time.Time    // when a task of a callee was last known to listen; guarded by Proxy.mu
+	attempts  attempts.Counter
 	budget    replay.Budget
 }
 
@@ -303,11 +334,17 @@ func (p *Proxy) handleVitals(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "it has received no routes", http.StatusServiceUnavailable)
 		return
 	}
-	out := web.Vitals{PID: os.Getpid(), Faults: p.callFaults(v)}
-	for _, t := range v.targets {
-		if traffic := t.traffic(); all || traffic.Total+traffic.Unserved > 0 {
+	out := web.Vitals{PID: os.Getpid(), Faults: p.callFaults(v), Taken: p.takenPorts(v)}
+	add := func(t *target, way string) {
+		if traffic := t.traffic(way); all || traffic.Total+traffic.Unserved > 0 {
 			out.Traffic = append(out.Traffic, traffic)
 		}
+	}
+	for _, t := range v.targets {
+		add(t, t.FirstHost()+t.Path)
+	}
+	for at, c := range v.callees {
+		add(c.http1, "calls to "+at.String())
 	}
 	for _, at := range v.places {
 		valid, failure := p.certs.Validity(at.Host), p.certs.Failure(at.Host)
@@ -323,17 +360,13 @@ func (p *Proxy) handleVitals(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(out)
 }
 
-func (t *target) traffic() web.Traffic {
-	const namedTasks = 8
-	class := func(digit int) int64 { return int64(t.stats.classes[digit].Load()) }
-	out := web.Traffic{Service: t.service.ID, Route: t.FirstHost() + t.Path, Problem: t.problem, Succeeded: class(1) + class(2), Failed: class(5)}
-	out.Unserved = t.stats.unserved.Load()
-	out.Failed -= out.Unserved
-	out.Total = out.Succeeded + class(3) + class(4) + out.Failed
+func (t *target) traffic(way string) web.Traffic {
+	out := web.Traffic{Service: t.service.ID, Route: way, Problem: t.problem, Counts: t.stats.attempts.Read()}
+	out.Unserved, out.Succeeded = t.stats.unserved.Load(), t.stats.begun.Load()
 	if t.Name != "" {
 		out.Route += " (route " + t.Name + ")"
 	}
-	for _, b := range t.backends[:min(len(t.backends), namedTasks)] {
+	for _, b := range t.backends[:min(len(t.backends), web.NamedTasks)] {
 		out.Tasks = append(out.Tasks, b.cookie)
 	}
 	return out

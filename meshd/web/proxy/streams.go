@@ -15,10 +15,11 @@ type admission struct {
 	client     netip.Addr
 	host, user string
 	target     *target
+	upgrade    bool
 }
 
 func (x *exchange) admission() *admission {
-	return &admission{x.request, x.start, x.client, x.host, x.user, x.target}
+	return &admission{x.request, x.start, x.client, x.host, x.user, x.target, x.upgrade}
 }
 
 // successors returns the targets that may continue the request. Its route may have got another name, or another service. A wider route of
@@ -97,7 +98,7 @@ func (s *streams) review(v *view) {
 // check ends a stream that a view does not admit. An ordinary request gets time to finish if its route is just gone. The caller holds s.mu.
 func (s *streams) check(a *admission, v *view) {
 	const grace = 2 * time.Second
-	if len(a.successors(v)) == 0 && a.request.Header.Get("Upgrade") == "" {
+	if len(a.successors(v)) == 0 && !a.upgrade {
 		time.AfterFunc(grace, func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()

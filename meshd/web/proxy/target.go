@@ -57,8 +57,8 @@ func cookieOf(task string) string {
 	return hex.EncodeToString(sum[:length])
 }
 
-// attempts is how many random backends sample tries before it scans all of them.
-const attempts = 8
+// draws is how many random backends sample tries before it scans all of them.
+const draws = 8
 
 // pick returns the backend for a request: the one that the sticky cookie identifies, or else the less loaded of two random ones,
 // relative to weight. Calls choose among those with the fewest unanswered requests.
@@ -129,7 +129,7 @@ func (t *target) sample(tried []*backend, good func(*backend) bool) weighted {
 	if len(t.backends) == 0 {
 		return weighted{}
 	}
-	for range attempts {
+	for range draws {
 		b := t.backends[rand.IntN(len(t.backends))]
 		if use(b.backend) && (b.weight == t.heaviest || rand.Uint32N(t.heaviest) < b.weight) {
 			return b
@@ -152,6 +152,9 @@ func (t *target) any(use func(*backend) bool) weighted {
 	}
 	return chosen
 }
+
+// speaksHTTP2 reports whether the tasks may get requests in HTTP/2.
+func (t *target) speaksHTTP2() bool { return t.Protocol == route.H2C || t.Protocol == route.HTTPS }
 
 // isHealthy reports whether a task passes its health check, and is not ejected.
 func (t *target) isHealthy(b *backend) bool {

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -15,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web/coalesce"
 	"github.com/meshd/meshd/meshd/web/proxy/eject"
+	"github.com/meshd/meshd/meshd/web/proxy/pulse"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
@@ -27,6 +29,8 @@ const (
 	settleTime = 500 * time.Millisecond
 	// suspectTime is how long other tasks are preferred after a task has failed to respond.
 	suspectTime = 2 * time.Second
+	// silentTime is the same for a task that is frozen, since each call that tries it again is lost.
+	silentTime = 30 * time.Second
 )
 
 // backendKey identifies a backend. A task has one backend for each routed port.
@@ -41,75 +45,88 @@ type backendKey struct {
 // backend is a port of a task. It is reused across states for as long as its key is unchanged.
 type backend struct {
 	backendKey
-	created   time.Time
-	name      string // of the task
-	cookie    string // its sticky cookie value
-	transport *http.Transport
-	upgrades  *http.Transport  // for WebSockets and other upgrades, which exist only in HTTP/1.1
-	client    *upstream.Client // for the fast path, or nil
-	connect   func(context.Context, net.Dialer) (net.Conn, error)
+	created time.Time
+	name    string           // of the task
+	cookie  string           // its sticky cookie value
+	shared  *backend         // the one in the view; it differs if this one only has the connections of a caller
+	client  *upstream.Client // for HTTP/1.1, which alone has upgrades
+	streams *http2.Transport // nil if the protocol rules out HTTP/2
+	connect func(context.Context, net.Dialer) (net.Conn, error)
 
 	// A request increments awaitingHeader before it checks closed, so every request admitted before closed was set is counted.
 	closed         atomic.Bool
-	awaitingHeader atomic.Int64 // requests that are waiting for a response header
+	gone           chan struct{} // closed along with closed
+	awaitingHeader atomic.Int64  // requests that are waiting for a response header
 
-	active  atomic.Int64 // requests in flight
-	suspect atomic.Int64 // the Unix time in nanoseconds until which other tasks are preferred
-	failing atomic.Int64 // the Unix time in nanoseconds of the first failure since the last response, or zero
+	active   atomic.Int64 // requests in flight
+	answered atomic.Int64 // the Unix time in nanoseconds at which the last response ended
+	suspect  atomic.Int64 // the Unix time in nanoseconds until which other tasks are preferred
+	failing  atomic.Int64 // the Unix time in nanoseconds of the first failure since the last response, or zero
+	silent   atomic.Int64 // the Unix time in nanoseconds until which it counts as frozen
+	listens  atomic.Bool  // whether it has accepted a connection, and refused none since
 
 	distant atomic.Bool   // see web.Task
 	share   atomic.Uint32 // the weight of the task
 	record  eject.Record  // of calls
 
+	grpc         atomic.Bool           // whether streams has carried gRPC
+	onlyHTTP1    atomic.Bool           // whether a TLS handshake has shown that
 	handshakeErr atomic.Pointer[error] // of the last TLS handshake, or nil
 }
 
 func newBackend(d backendKey, name string) *backend {
-	b := &backend{backendKey: d, created: time.Now(), name: name, cookie: cookieOf(d.task)}
+	b := &backend{backendKey: d, created: time.Now(), name: name, cookie: cookieOf(d.task), gone: make(chan struct{})}
+	b.shared = b
 	b.connect = func(ctx context.Context, via net.Dialer) (net.Conn, error) {
 		return via.DialContext(ctx, "tcp", d.addr.String())
 	}
-	b.transport = &http.Transport{
-		DialContext:            b.dial,
-		MaxIdleConnsPerHost:    upstream.MaxIdle,
-		IdleConnTimeout:        upstream.ReuseTime,
-		DisableCompression:     true, // pass on the client's Accept-Encoding unchanged
-		ExpectContinueTimeout:  time.Second,
-		MaxResponseHeaderBytes: upstream.MaxResponseHeader,
-		ResponseHeaderTimeout:  d.timeout,
-	}
-	b.upgrades = b.transport
+	b.client = &upstream.Client{Timeout: d.timeout, Dial: b.dial}
 	switch d.protocol {
 	case route.H2C:
-		b.transport = b.upgrades.Clone()
-		b.transport.Protocols = new(http.Protocols)
-		b.transport.Protocols.SetUnencryptedHTTP2(true)
-		b.transport.DialContext = coalesce.Dial(b.dial)
-		useHTTP2(b.transport)
+		b.streams = b.newTransport(coalesce.Dial(b.dial))
 	case route.HTTPS:
-		b.transport = b.upgrades.Clone()
-		b.transport.DialTLSContext, b.transport.ForceAttemptHTTP2 = b.dialTLS("h2", "http/1.1"), true
-		b.upgrades.DialTLSContext = b.dialTLS("http/1.1")
-		useHTTP2(b.transport)
+		b.client.Dial, b.streams = b.dialTLS("http/1.1"), b.newTransport(b.dialTLS("h2", "http/1.1"))
 	case route.Proxy:
-		b.transport.DisableKeepAlives = true // a PROXY header describes only one client
-	default:
-		b.client = &upstream.Client{Timeout: d.timeout, Dial: func(ctx context.Context) (net.Conn, error) { return b.dial(ctx, "", "") }}
+		b.client.End() // a PROXY header describes only one client
 	}
 	return b
 }
 
-// useHTTP2 replaces the HTTP/2 client of Go 1.26, which repeats any request that a task resets with PROTOCOL_ERROR.
-func useHTTP2(t *http.Transport) {
-	_ = http2.ConfigureTransport(t) //nolint:staticcheck // see above; it fails only if it is called twice
+// newTransport returns a client for HTTP/2. That of Go 1.26 would repeat any request that a task resets with PROTOCOL_ERROR.
+func (b *backend) newTransport(dial coalesce.Dialer) *http2.Transport {
+	t, _ := http2.ConfigureTransports(&http.Transport{ // it fails only if it is called twice
+		IdleConnTimeout:        upstream.ReuseTime,
+		DisableCompression:     true, // pass on the client's Accept-Encoding unchanged
+		MaxResponseHeaderBytes: upstream.MaxResponseHeader,
+		ResponseHeaderTimeout:  b.timeout,
+	})
+	t.ConnPool, t.AllowHTTP = nil, true
+	t.DialTLSContext = func(ctx context.Context, _, _ string, _ *tls.Config) (net.Conn, error) {
+		conn, err := dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return pulse.Watch(conn, &b.grpc, b.shared.noteSilence), nil
+	}
+	return t
+}
+
+// triesHTTP2 reports whether requests go to streams first.
+func (b *backend) triesHTTP2() bool { return b.streams != nil && !b.onlyHTTP1.Load() }
+
+func (b *backend) scheme() string {
+	if b.protocol == route.HTTPS {
+		return "https"
+	}
+	return "http"
 }
 
 // errDial matches errors that occur before a request is sent, after which any request can be retried on another task.
 var errDial = errors.New("cannot connect to the task")
 
-func (b *backend) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (b *backend) dial(ctx context.Context) (net.Conn, error) {
 	conn, err := b.connect(ctx, net.Dialer{Timeout: dialTime})
-	if err != nil {
+	if b.shared.noteDial(err); err != nil {
 		return nil, fmt.Errorf("%w: %w", errDial, err)
 	}
 	if b.protocol == route.Proxy {
@@ -140,13 +157,32 @@ func (b *backend) settle(ctx context.Context) {
 	b.closeIdle()
 }
 
-func (b *backend) closeIdle() {
-	b.transport.CloseIdleConnections()
-	b.upgrades.CloseIdleConnections()
-	if b.client != nil {
-		b.client.End()
+// close ends the admission of requests.
+func (b *backend) close() {
+	if !b.closed.Swap(true) {
+		close(b.gone)
 	}
 }
+
+func (b *backend) closeIdle() {
+	if b.client.End(); b.streams != nil {
+		b.streams.CloseIdleConnections()
+	}
+}
+
+// noteSilence is called while the task does not answer on a connection with HTTP/2, and once when it does again.
+func (b *backend) noteSilence(silent bool) {
+	if silent {
+		until := time.Now().Add(silentTime).UnixNano()
+		b.silent.Store(until)
+		b.suspect.Store(until)
+	} else if b.silent.Swap(0) != 0 {
+		b.suspect.Store(0)
+	}
+}
+
+// frozen reports whether the task has stopped answering, although its kernel does.
+func (b *backend) frozen() bool { return b.silent.Load() > time.Now().UnixNano() }
 
 // markFailed records a failure. If the task is blamed, requests prefer other backends for suspectTime.
 func (b *backend) markFailed(blamed bool) {
@@ -157,37 +193,19 @@ func (b *backend) markFailed(blamed bool) {
 	b.failing.CompareAndSwap(0, now.UnixNano())
 }
 
-// send sends a request that enter has admitted, on a connection of pool. It uses the fast path if m is not nil. On success, the caller must decrement
-// active when the response is complete.
-func (b *backend) send(pool *backend, r *http.Request, m *upstream.Message) (*http.Response, error) {
-	b.active.Add(1)
-	var res *http.Response
-	var err error
-	if m != nil {
-		res, err = pool.client.RoundTrip(r, m)
-	} else {
-		res, err = pool.roundTrip(r)
+// ask sends a request of the proxy itself, which has no body.
+func (b *backend) ask(r *http.Request) (*http.Response, error) {
+	if b.triesHTTP2() {
+		out := new(*r)
+		out.URL = new(*r.URL)
+		out.URL.Scheme, out.URL.Host = b.scheme(), anyTask
+		if res, err := b.streams.RoundTrip(out); !errors.Is(err, errOnlyHTTP1) {
+			return res, err
+		}
 	}
-	b.awaitingHeader.Add(-1)
+	m, err := upstream.Serialize(r)
 	if err != nil {
-		b.active.Add(-1)
 		return nil, err
 	}
-	if b.failing.Load() != 0 {
-		b.failing.Store(0)
-	}
-	return res, nil
-}
-
-// roundTrip sends a request with net/http, in the task's protocol.
-func (b *backend) roundTrip(r *http.Request) (*http.Response, error) {
-	if b.protocol == route.HTTPS {
-		r = new(*r)
-		r.URL = new(*r.URL)
-		r.URL.Scheme = "https"
-	}
-	if len(r.Header["Upgrade"]) > 0 {
-		return b.upgrades.RoundTrip(r)
-	}
-	return b.transport.RoundTrip(r)
+	return b.client.RoundTrip(r, m)
 }

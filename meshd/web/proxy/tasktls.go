@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -41,9 +42,12 @@ func (v *view) taskTrust(t *target) taskTrust {
 	return trust
 }
 
+// errOnlyHTTP1 means that a task with HTTPS has declined HTTP/2.
+var errOnlyHTTP1 = errors.New("the task does not speak HTTP/2")
+
 // dialTLS returns a dial function that offers the given protocols. It completes the handshake itself, so that a failure matches
 // errDial and any request can go to another task.
-func (b *backend) dialTLS(protocols ...string) func(context.Context, string, string) (net.Conn, error) {
+func (b *backend) dialTLS(protocols ...string) func(context.Context) (net.Conn, error) {
 	cfg := &tls.Config{
 		ServerName: b.trust.ServerName, InsecureSkipVerify: b.trust.Insecure, NextProtos: protocols, ClientSessionCache: tls.NewLRUClientSessionCache(1),
 	}
@@ -51,8 +55,8 @@ func (b *backend) dialTLS(protocols ...string) func(context.Context, string, str
 		cfg.RootCAs = x509.NewCertPool()
 		cfg.RootCAs.AppendCertsFromPEM([]byte(b.trust.roots))
 	}
-	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		raw, err := b.dial(ctx, network, addr)
+	return func(ctx context.Context) (net.Conn, error) {
+		raw, err := b.dial(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -64,7 +68,11 @@ func (b *backend) dialTLS(protocols ...string) func(context.Context, string, str
 			b.handshakeErr.Store(&err)
 			return nil, fmt.Errorf("%w: %w", errDial, err)
 		}
-		b.handshakeErr.Store(nil)
+		if b.handshakeErr.Store(nil); protocols[0] == "h2" && conn.ConnectionState().NegotiatedProtocol != "h2" {
+			conn.Close()
+			b.onlyHTTP1.Store(true)
+			return nil, errOnlyHTTP1
+		}
 		return conn, nil
 	}
 }

@@ -30,6 +30,7 @@ type view struct {
 	secrets  parsed
 	want     certificates.Want
 	problems []route.Problem
+	created  time.Time
 	replaced chan struct{} // closed when there is a newer view
 
 	clientCAs map[string][]*login.ClientCA // by host name or wildcard
@@ -48,7 +49,7 @@ func newView(s web.State, before *view) *view {
 	}
 	v := &view{
 		state: s, table: route.NewTable(s.Services), places: map[*route.Place]*place{}, targets: map[string]*target{}, backends: map[backendKey]*backend{},
-		replaced: make(chan struct{}), clientCAs: map[string][]*login.ClientCA{}, gauges: before.gauges.Next(s),
+		created: time.Now(), replaced: make(chan struct{}), clientCAs: map[string][]*login.ClientCA{}, gauges: before.gauges.Next(s),
 	}
 	v.problems = slices.Clone(v.table.Problems())
 	for p := range v.table.Places() {
@@ -108,7 +109,7 @@ func (v *view) target(of route.Target, before *view) *target {
 			t.health = newHealth(host, t.Health)
 		}
 	}
-	t.noteEmpty(earlier)
+	t.noteChange(earlier)
 	return t
 }
 
@@ -173,7 +174,11 @@ func (t *target) defaultWeights() {
 	}
 }
 
-func (t *target) noteEmpty(earlier *target) {
+// noteChange records when the target has lost its last task, or has woken.
+func (t *target) noteChange(earlier *target) {
+	if earlier.sleep.Sleeping && !t.sleep.Sleeping {
+		t.stats.woken.Store(time.Now().UnixNano())
+	}
 	if !t.available() {
 		if t.emptySince = earlier.emptySince; t.emptySince.IsZero() || earlier.held || earlier.sleep != t.sleep { // after a failed move or a sleep, the task has yet to start
 			t.emptySince = time.Now()

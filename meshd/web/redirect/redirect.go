@@ -17,7 +17,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/overlay/nft"
+	nftcalls "github.com/meshd/meshd/overlay/nft/calls"
 )
 
 const (
@@ -207,7 +207,7 @@ func (r *Redirector) write(task string, h *rules, calls []netip.AddrPort) {
 	ns, err := os.Open(h.namespace)
 	if err == nil {
 		defer ns.Close()
-		err = nft.RedirectCalls(ns, calls, web.CallPort)
+		err = nftcalls.Redirect(ns, calls, web.CallPort)
 	}
 	if h.calls, h.written = calls, err == nil; h.written {
 		h.failed = time.Time{}

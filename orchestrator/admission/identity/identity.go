@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Claim contains what a node reports about itself.
@@ -48,9 +49,6 @@ type Decision struct {
 
 // conflictPrefix is the prefix of the status messages of nodes with a rejected claim.
 const conflictPrefix = "conflict: "
-
-// IsConflict reports whether a node's status message describes a rejected claim.
-func IsConflict(message string) bool { return strings.HasPrefix(message, conflictPrefix) }
 
 // DataAddr returns a data address in the form in which managers store it, so that equal
 // addresses are stored in the same way. Only link-local addresses have a zone.
@@ -175,7 +173,8 @@ func Join(nodes []*store.Node, n *store.Node) {
 func Displace(n *store.Node, by string) *store.Node {
 	next := *n
 	next.DataAddr, next.AddrConfirmed, next.Keys = netip.Addr{}, false, nil
-	next.Status.Message = fmt.Sprintf("%snode %s now has the data address %s, so no traffic is sent to this one", conflictPrefix, by, n.DataAddr)
+	next.Explain(reasons.Conflict,
+		fmt.Sprintf("%snode %s now has the data address %s, so no traffic is sent to this one", conflictPrefix, by, n.DataAddr))
 	return &next
 }
 

@@ -46,7 +46,7 @@ func TestHostnames(t *testing.T) {
 		d := Decide(nodes, c.self, c.claim)
 		n := &store.Node{}
 		n.Description.Hostname = d.Hostname
-		if n.HostnameTaken() != c.taken || n.Hostname() != c.claim.Hostname || IsConflict(d.Conflict) != c.taken {
+		if n.HostnameTaken() != c.taken || n.Hostname() != c.claim.Hostname || strings.HasPrefix(d.Conflict, conflictPrefix) != c.taken {
 			t.Errorf("%s: %q, %q", name, d.Hostname, d.Conflict)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/containerd/errdefs"
@@ -25,6 +26,9 @@ import (
 // Engine is a fake agent.Runner and agent.Engine. Its containers outlive the agent that created
 // them.
 type Engine struct {
+	// Clients makes all containers have open connections.
+	Clients atomic.Bool
+
 	// Events contains "prepare t1", "start t1", "stop t1", "remove t1" in the order of the
 	// calls.
 	Events Log
@@ -212,6 +216,21 @@ func (e *Engine) Sharers(_ context.Context, id string) (out []agent.Sharer, err 
 	return out, nil
 }
 
+// Database implements agent.Writers. No container runs a database.
+func (*Engine) Database(context.Context, string) (agent.Database, error) {
+	return agent.Database{}, nil
+}
+
+// Rivals implements agent.Writers.
+func (*Engine) Rivals(context.Context, agent.Database, []agent.Sharer) ([]agent.Sharer, error) {
+	return nil, nil
+}
+
+// Intruders implements agent.Writers.
+func (*Engine) Intruders(context.Context, map[string]bool) (map[string]agent.Intruder, []string) {
+	return nil, nil
+}
+
 // NoteService implements agent.Runner.
 func (e *Engine) NoteService(string, swarm.Annotations) {}
 
@@ -246,6 +265,11 @@ func (e *Engine) Start(ctx context.Context, id string) (agent.Process, error) {
 	return agent.Process{PID: 42, Exposed: []uint16{80}}, nil
 }
 
+// AwaitHealthy implements agent.Runner.
+func (e *Engine) AwaitHealthy(ctx context.Context, id string) (agent.Process, error) {
+	return agent.Process{PID: 42, Exposed: []uint16{80}}, e.begin(ctx, "health", taskOf(id))
+}
+
 // Wait implements agent.Runner.
 func (e *Engine) Wait(ctx context.Context, id string) (agent.Exit, error) {
 	for {
@@ -273,7 +297,7 @@ func (e *Engine) Wait(ctx context.Context, id string) (agent.Exit, error) {
 }
 
 // Stop implements agent.Runner.
-func (e *Engine) Stop(ctx context.Context, id string) error {
+func (e *Engine) Stop(ctx context.Context, id string, _ *int) error {
 	if err := e.begin(ctx, "stop", taskOf(id)); err != nil {
 		return err
 	}
@@ -402,5 +426,8 @@ func (e *Engine) Rest(ctx context.Context, _ string) error {
 	return ctx.Err()
 }
 
-// AnonymousVolumes implements agent.Runner.
-func (e *Engine) AnonymousVolumes(context.Context, string) ([]string, error) { return nil, nil }
+// Review implements agent.Runner.
+func (e *Engine) Review(context.Context, string) (agent.Review, error) { return agent.Review{}, nil }
+
+// HasClients implements agent.Runner.
+func (e *Engine) HasClients(context.Context, string) bool { return e.Clients.Load() }

@@ -90,10 +90,10 @@ func (cr creator) checkProcess(ctx context.Context, id string) error {
 		return nil // other runtimes add files, such as nvidia-smi
 	}
 	if !slices.ContainsFunc(programFiles(c), func(file string) bool { return cr.mayExist(ctx, id, file) }) {
-		return fmt.Errorf("%s: exec: %q: executable file not found", agent.StartFailed, c.Path)
+		return fmt.Errorf("%w: exec: %q: executable file not found", agent.ErrStartFailed, c.Path)
 	}
 	if user, _, _ := strings.Cut(c.Config.User, ":"); strings.Trim(user, "0123456789") != "" && cr.lacksUser(ctx, id, user) {
-		return fmt.Errorf("%s: unable to find user %s: no matching entries in passwd file", agent.StartFailed, user)
+		return fmt.Errorf("%w: unable to find user %s: no matching entries in passwd file", agent.ErrStartFailed, user)
 	}
 	return nil
 }

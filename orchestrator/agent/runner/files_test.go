@@ -122,7 +122,7 @@ func (f *fixture) testFiles(t *testing.T) {
 	task = runnertest.Task("files3", "serve")
 	runnertest.Give(&task, "secret", "key", "sesame")
 	id = f.prepare(t, task)
-	if err := f.Stop(f.ctx, id); err != nil {
+	if err := f.Stop(f.ctx, id, nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(f.files.MemoryDir, "files3")); !os.IsNotExist(err) {

@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
@@ -65,12 +66,12 @@ const (
 // probe runs the health check of a starting container until it succeeds or ctx ends. It reports
 // success to the container's watch.
 func (r *Runner) probe(ctx context.Context, id string, w *watch) {
-	c, _, err := r.inspectContainer(ctx, id)
+	c, state, err := r.inspectContainer(ctx, id)
 	for errdefs.IsUnavailable(err) { // the engine is restarting
 		if !tick.Sleep(ctx, time.Second) {
 			return
 		}
-		c, _, err = r.inspectContainer(ctx, id)
+		c, state, err = r.inspectContainer(ctx, id)
 	}
 	if err != nil {
 		return // the engine's own checks continue
@@ -80,8 +81,12 @@ func (r *Runner) probe(ctx context.Context, id string, w *watch) {
 	if r.sleeper(id) != nil { // clients are waiting
 		command, pause = checkCommand(c), func(waited time.Duration) time.Duration { return min(waited/8, defaultStartInterval) }
 	}
-	for command != nil && tick.Sleep(ctx, pause(time.Since(began))) {
-		if r.runCheck(ctx, id, command, c.Healthcheck.Timeout) {
+	due := func() bool { return tick.Sleep(ctx, pause(time.Since(began))) }
+	if inProject(c) && r.sleeper(id) == nil {
+		command, due = checkCommand(c), whenListening(ctx, state.Pid, every)
+	}
+	for command != nil && due() {
+		if !initializes(c, state) && r.runCheck(ctx, id, command, c.Healthcheck.Timeout) {
 			w.set(func(w *watch) {
 				if w.health == eventNone {
 					w.health = eventHealthy
@@ -89,6 +94,30 @@ func (r *Runner) probe(ctx context.Context, id string, w *watch) {
 			})
 			return
 		}
+	}
+}
+
+// minProbePause is the shortest time between two looks at a starting container.
+const minProbePause = 25 * time.Millisecond
+
+// whenListening returns a function that waits for the next check, and returns false when ctx ends. Checks begin as soon as the container
+// listens, and then slow down. Until then they keep the interval every, unless that is zero.
+func whenListening(ctx context.Context, pid int, every time.Duration) func() bool {
+	var listening time.Time
+	return func() bool {
+		if !listening.IsZero() {
+			return tick.Sleep(ctx, min(minProbePause+time.Since(listening)/2, cmp.Or(every, defaultStartInterval)))
+		}
+		for began := time.Now(); every == 0 || time.Since(began) < every; {
+			if netns.Listens(pid) {
+				listening = time.Now()
+				break
+			}
+			if !tick.Sleep(ctx, max(minProbePause, time.Since(began)/50)) {
+				return false
+			}
+		}
+		return true
 	}
 }
 

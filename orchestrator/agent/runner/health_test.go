@@ -97,7 +97,7 @@ func (f *fixture) testHealth(t *testing.T) {
 	if _, err := f.Wait(f.ctx, id); !errors.Is(err, agent.ErrUnhealthy) {
 		t.Fatalf("wait: %v", err)
 	}
-	if err := f.Stop(f.ctx, id); err != nil {
+	if err := f.Stop(f.ctx, id, nil); err != nil {
 		t.Fatal(err)
 	}
 	if e, err := f.Wait(f.ctx, id); err != nil || e.Code != 0 {
@@ -125,7 +125,7 @@ func (f *fixture) testEarlyHealth(t *testing.T) {
 	if p, err := f.Start(f.ctx, id); err != nil || p.PID == 0 {
 		t.Fatalf("start: pid %d, %v", p.PID, err)
 	}
-	if err := f.Stop(f.ctx, id); err != nil {
+	if err := f.Stop(f.ctx, id, nil); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/containerspec"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/attach/netopt"
@@ -27,6 +28,9 @@ func (cr creator) prepare(ctx context.Context, t agent.Task) (string, error) {
 	p, err := containerspec.For(t)
 	if err != nil {
 		return "", err
+	}
+	if version, _ := cr.engine.Version(ctx); inProject(p.Create.Config) && version == "1.41" { // Check reports an error
+		createMountpoints(p.Create.HostConfig)
 	}
 	if err := p.Check(ctx, cr.cfg.AllowPrivileged, cr.engine.Version); err != nil {
 		return "", err
@@ -56,6 +60,18 @@ func (cr creator) prepare(ctx context.Context, t agent.Task) (string, error) {
 		return cr.createEarly(ctx, p, t)
 	}
 	return cr.createWithImage(ctx, p, t)
+}
+
+// createMountpoints creates the missing paths of bind mounts, as Compose does. The oldest engine lacks the option for that.
+func createMountpoints(h *container.HostConfig) {
+	h.Mounts = slices.Clone(h.Mounts)
+	for i, m := range h.Mounts {
+		if m.BindOptions != nil && m.BindOptions.CreateMountpoint {
+			_ = storage.CreateDirectory(m.Source) // the engine reports a path that is still missing
+			h.Mounts[i].BindOptions = new(*m.BindOptions)
+			h.Mounts[i].BindOptions.CreateMountpoint = false
+		}
+	}
 }
 
 // mountAPI chooses the socket for a task that mounts the engine's.
@@ -102,6 +118,13 @@ func (cr creator) createContainer(ctx context.Context, p containerspec.Plan) (st
 		}
 	}
 	p = p.ForVersion(version)
+	if p.LogLimit > 0 {
+		defaults, err := cr.logDefaults.read(ctx, cr.engine, p.Create)
+		if err != nil {
+			return "", engine.Classify(err)
+		}
+		p.Create.HostConfig.LogConfig = limitLog(p.Create.HostConfig.LogConfig, defaults, p.LogLimit)
+	}
 	res, err := cr.engine.API().ContainerCreate(ctx, p.Create)
 	if errdefs.IsConflict(err) {
 		id, running, cerr := cr.adoptExisting(ctx, p.Create)

@@ -1,11 +1,13 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -26,6 +28,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/taskfiles"
 	"github.com/meshd/meshd/orchestrator/logs/kept"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // parts is what it takes to create and run a container. It does not change after New.
@@ -37,7 +40,8 @@ type parts struct {
 	files    *taskfiles.Store
 	storage  *storage.Store
 	// slots limits the load on the engine.
-	slots *semaphore.Weighted
+	slots       *semaphore.Weighted
+	logDefaults logDefaults
 }
 
 // Runner starts, watches, stops and removes the containers of tasks.
@@ -48,8 +52,10 @@ type Runner struct {
 	log    *slog.Logger
 	hub    *hub
 	keeper *helper.Keeper
-	// sleepers has the arguments of NoteSleeper.
-	sleepers sync.Map
+	// sleepers has the arguments of NoteSleeper, and reviewed what Review has seen of those tasks.
+	sleepers, reviewed sync.Map
+	// empty has the mounts that were empty when a container started, until it is ready.
+	empty sync.Map
 
 	mu    sync.Mutex
 	tasks map[string]string // task IDs, by container ID
@@ -72,6 +78,9 @@ func (r *Runner) Wait(ctx context.Context, id string) (agent.Exit, error) {
 		}
 		config, state, err := r.inspectContainer(ctx, id)
 		if err == nil && !state.Running || errdefs.IsNotFound(err) {
+			if err := r.storage.EndProcess(ctx, id); err != nil {
+				return agent.Exit{}, err
+			}
 			r.files.RemoveSecrets(r.taskOf(id))
 		}
 		switch {
@@ -85,7 +94,7 @@ func (r *Runner) Wait(ctx context.Context, id string) (agent.Exit, error) {
 			w.set(func(w *watch) { w.inspect = true }) // for the next call
 			return agent.Exit{}, err
 		case !state.Running:
-			return exitOf(state), nil
+			return r.withFirstStart(id, exitOf(state)), nil
 		case healthOf(config, state) == healthUnknown:
 			w.inspectLater()
 		case healthOf(config, state) == container.Unhealthy:
@@ -101,17 +110,17 @@ func (r *Runner) Wait(ctx context.Context, id string) (agent.Exit, error) {
 const exitUnknown = 255
 
 // Stop implements agent.Runner.
-func (r *Runner) Stop(ctx context.Context, id string) error {
+func (r *Runner) Stop(ctx context.Context, id string, seconds *int) error {
 	if _, state, err := r.inspectContainer(ctx, id); err == nil && state.Running {
 		netns.AwaitAccepted(ctx, "/proc", state.Pid)
 	}
 	// The signal and the grace period are part of the container's config, see package containerspec.
-	_, err := r.engine.API().ContainerStop(ctx, id, client.ContainerStopOptions{})
+	_, err := r.engine.API().ContainerStop(ctx, id, client.ContainerStopOptions{Timeout: seconds})
 	// If the container has never run, there is no event for its end.
 	r.hub.watch(id, true).set(func(w *watch) { w.inspect = true })
 	if err == nil || errdefs.IsNotFound(err) {
-		r.files.RemoveSecrets(r.taskOf(id))
-		return nil
+		defer r.files.RemoveSecrets(r.taskOf(id))
+		return r.storage.EndProcess(ctx, id)
 	}
 	return engine.Classify(err)
 }
@@ -135,7 +144,11 @@ func (r *Runner) Remove(ctx context.Context, id string) error {
 	if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsConflict(err) { // conflict: being removed
 		return engine.Classify(err)
 	}
+	if err := r.storage.EndProcess(ctx, id); err != nil {
+		return err
+	}
 	r.hub.forget(id)
+	r.empty.Delete(id)
 	err = r.files.Remove(r.taskOf(id))
 	r.mu.Lock()
 	delete(r.tasks, id)
@@ -173,6 +186,11 @@ func (r *Runner) List(ctx context.Context) ([]agent.Container, error) {
 		}
 		out = append(out, agent.Container{ID: c.ID, TaskID: c.Labels[engine.LabelTaskID], State: engine.StateOf(c.State)})
 	}
+	for _, c := range r.storage.Living() {
+		tasks[c.TaskID] = true
+		r.setTask(c.ID, c.TaskID)
+		out = append(slices.DeleteFunc(out, func(listed agent.Container) bool { return listed.ID == c.ID }), c)
+	}
 	r.files.RemoveStale(tasks)
 	return out, nil
 }
@@ -192,15 +210,18 @@ func (r *Runner) inspectContainer(ctx context.Context, id string) (*container.Co
 func exitOf(s *container.State) agent.Exit {
 	e := agent.Exit{Code: s.ExitCode, Cause: s.Error}
 	if e.Cause == "" && s.OOMKilled {
-		e.Cause = agent.OutOfMemory
+		e.Cause, e.Why = agent.OutOfMemory, reasons.OutOfMemory
 	}
 	return e
 }
 
-// noteRunning calls Config.OnRunning if an inspected container runs and belongs to a task.
+// noteRunning records an inspected container and calls Config.OnRunning, if it runs and belongs to a task.
 func (r *Runner) noteRunning(c container.InspectResponse) {
 	task := r.taskOf(c.ID)
-	if r.cfg.OnRunning == nil || task == "" || !c.State.Running || c.Config == nil || c.HostConfig == nil {
+	if task == "" || !c.State.Running || c.Config == nil || c.HostConfig == nil {
+		return
+	}
+	if r.storage.NoteProcess(c); r.cfg.OnRunning == nil {
 		return
 	}
 	started, _ := time.Parse(time.RFC3339Nano, c.State.StartedAt) // the engine sets it for each running container
@@ -213,7 +234,7 @@ func (r *Runner) noteRunning(c container.InspectResponse) {
 
 // MayRun implements agent.Runner.
 func (r *Runner) MayRun(ctx context.Context, id string) bool {
-	return engine.StateOf(r.engine.ConfirmState(ctx, id, container.StateRunning)) == agent.ContainerRunning
+	return r.storage.Lives(id) || engine.StateOf(r.engine.ConfirmState(ctx, id, container.StateRunning)) == agent.ContainerRunning
 }
 
 // Dial connects to a TCP port of a task from inside its network namespace, so that it works with any network and any policy.
@@ -254,7 +275,10 @@ func (r *Runner) Reload(ctx context.Context, id string, t agent.Task, signal str
 	if err := r.files.Rewrite(ctx, t); err != nil {
 		return err
 	}
-	_, err := r.engine.API().ContainerKill(ctx, id, client.ContainerKillOptions{Signal: signal})
+	c, err := r.engine.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+	if err = cmp.Or(err, r.files.LinkKept(c.Container.Mounts)); err == nil {
+		_, err = r.engine.API().ContainerKill(ctx, id, client.ContainerKillOptions{Signal: signal})
+	}
 	if errdefs.IsNotFound(err) || errdefs.IsConflict(err) { // it has ended while the files were written
 		r.files.RemoveSecrets(t.Task.ID)
 	}

@@ -63,7 +63,7 @@ func (f *fixture) testLifecycle(t *testing.T) {
 	id := f.run(t, task)
 	got := make(chan agent.Exit, 1)
 	go func() { e, _ := f.Wait(f.ctx, id); got <- e }()
-	if err := f.Stop(f.ctx, id); err != nil {
+	if err := f.Stop(f.ctx, id, nil); err != nil {
 		t.Fatal(err)
 	}
 	if e := <-got; e.Code != 0 || e.Err() != nil {
@@ -222,7 +222,7 @@ func (f *fixture) testSpec(t *testing.T) {
 	if len(res.Container.Mounts) == 0 || res.Container.Mounts[0].Name != "vol-web" && res.Container.Mounts[1].Name != "vol-web" {
 		t.Fatalf("mounts %+v", res.Container.Mounts)
 	}
-	if err := f.Stop(f.ctx, id); err != nil {
+	if err := f.Stop(f.ctx, id, nil); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -233,7 +233,7 @@ func (f *fixture) testGrace(t *testing.T) {
 	task.Task.Spec.ContainerSpec.StopGracePeriod = &grace
 	id := f.run(t, task)
 	begin := time.Now()
-	if err := f.Stop(f.ctx, id); err != nil {
+	if err := f.Stop(f.ctx, id, nil); err != nil {
 		t.Fatal(err)
 	}
 	if e, err := f.Wait(f.ctx, id); err != nil || e.Code != 137 {
@@ -319,7 +319,7 @@ func (f *fixture) testEngineRestart(t *testing.T) {
 		t.Fatalf("still running, but Wait returned %+v", got)
 	default:
 	}
-	if err := f.Stop(f.ctx, lives); err != nil {
+	if err := f.Stop(f.ctx, lives, nil); err != nil {
 		t.Fatal(err)
 	}
 	if got := <-livesDone; got.err != nil || got.exit.Code != 0 {

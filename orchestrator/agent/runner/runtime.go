@@ -13,6 +13,7 @@
 //   - nodeinfo: the node's description, its disks and its user IDs
 //   - netns: the sockets in a container
 //   - helper: containers that are not tasks
+//   - takeover: projects that come from Docker Compose
 //
 // The state of containers comes from one event stream (events.go), without polling. Each container that someone waits for has a watch.
 // After an interruption of the stream, all watches inspect their containers, so that no change is lost when the engine restarts.
@@ -26,6 +27,7 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/moby/moby/api/types/events"
@@ -40,7 +42,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/nodeinfo"
 	"github.com/meshd/meshd/orchestrator/agent/runner/pull"
 	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
+	"github.com/meshd/meshd/orchestrator/agent/runner/takeover"
 	"github.com/meshd/meshd/orchestrator/agent/runner/taskfiles"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/logs/kept"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -109,9 +113,10 @@ type Runtime struct {
 	*nodeinfo.Describer
 	*networks.Manager
 	*storage.Store
-	Engine  *engine.Client
-	Puller  *pull.Puller
-	Helpers *helper.Launcher
+	Engine   *engine.Client
+	Puller   *pull.Puller
+	Helpers  *helper.Launcher
+	Projects *takeover.Host
 
 	// These get a value when the result of Describe, Attached or Volumes may have changed.
 	description, attachments, volumes engine.Signal
@@ -124,7 +129,7 @@ func New(cfg Config) (*Runtime, error) {
 		cfg.Socket = "unix://" + cfg.Socket
 	}
 	r := &Runtime{description: make(engine.Signal, 1), attachments: make(engine.Signal, 1), volumes: make(engine.Signal, 1)}
-	e, err := engine.New(cfg.Socket, func() { r.Describer.Invalidate(); r.Puller.Images().Reset() }, log)
+	e, err := engine.New(cfg.Socket, func() { r.Describer.Invalidate(); r.Puller.Images().Reset(); r.logDefaults.known.Store(false) }, log)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +144,8 @@ func New(cfg Config) (*Runtime, error) {
 	r.Runner = &Runner{log: log, hub: &hub{watches: map[string]*watch{}}, tasks: map[string]string{}}
 	r.Store = &storage.Store{Engine: e, Info: info, SparedDir: cfg.TaskDir + "-spared", TaskOf: r.taskOf, Changed: r.volumes, Log: log}
 	r.keeper = &helper.Keeper{Launcher: r.Helpers, Command: cfg.Holder, Log: log}
-	r.Store.Keeper = r.keeper
+	r.Store.Keeper, r.ProcessDir = r.keeper, cmp.Or(cfg.MemoryDir, cfg.TaskDir)+"-processes"
+	r.Projects = &takeover.Host{Engine: e, Storage: r.Store, Helpers: r.Helpers, Puller: r.Puller, Dir: cfg.TaskDir + "-projects"}
 	r.Kept = kept.New(cfg.LogDir, logEngine{r.Runner}, log)
 	r.BeforeRemove = func(ctx context.Context, id string, labels map[string]string) {
 		r.Kept.Keep(keptContainer(id, labels))(ctx)
@@ -190,11 +196,24 @@ func (r *Runtime) removeAll(ctx context.Context) error {
 	for _, c := range list {
 		g.Go(func() error { return r.Remove(ctx, c.ID) })
 	}
-	return errors.Join(g.Wait(), r.networks.RemoveNetworks(ctx))
+	return errors.Join(g.Wait(), r.networks.RemoveNetworks(ctx), r.Projects.Leave(ctx))
+}
+
+// reserveNames creates the placeholders of projects again. A prune that is under way may take their image, too.
+func (r *Runtime) reserveNames(ctx context.Context) {
+	err := r.Projects.Reserve(ctx)
+	for attempt := 0; err != nil && attempt < 5 && tick.Sleep(ctx, 100*time.Millisecond<<attempt); attempt++ {
+		err = r.Projects.Reserve(ctx)
+	}
+	if err != nil && ctx.Err() == nil && !engine.Unreachable(err) {
+		r.log.Warn("cannot keep Docker Compose from starting a project", "error", err)
+	}
 }
 
 // followChanges signals when the result of Attached, Volumes or Describe may have changed.
 func (r *Runtime) followChanges(ctx context.Context) error {
+	var reserving sync.WaitGroup
+	defer reserving.Wait()
 	for ctx.Err() == nil {
 		stream := r.engine.API().Events(ctx, client.EventsListOptions{
 			Since: strconv.FormatInt(time.Now().Add(-time.Second).Unix(), 10),
@@ -206,10 +225,13 @@ func (r *Runtime) followChanges(ctx context.Context) error {
 		r.attachments.Notify()
 		r.volumes.Notify()
 		r.description.Notify()
+		reserving.Go(func() { r.reserveNames(ctx) })
 		for open := true; open; {
 			select {
 			case m := <-stream.Messages:
 				switch {
+				case m.Action == events.ActionDestroy && m.Actor.Attributes[label.Reserved] != "":
+					reserving.Go(func() { r.reserveNames(ctx) })
 				case m.Type == events.PluginEventType:
 					r.description.Notify()
 				case m.Type == events.VolumeEventType:

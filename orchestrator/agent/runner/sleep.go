@@ -10,7 +10,6 @@ import (
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
@@ -31,6 +30,7 @@ func (r *Runner) NoteSleeper(task string, s *agent.Sleeper) {
 		r.sleepers.Store(task, s)
 	} else if _, was := r.sleepers.LoadAndDelete(task); was {
 		r.keeper.ReleaseSoon(task)
+		r.reviewed.Delete(task)
 	}
 }
 
@@ -99,19 +99,6 @@ func (r *Runner) needsOf(ctx context.Context, c container.InspectResponse) (n he
 		n.Image = c.Config.Image
 	}
 	return n
-}
-
-// AnonymousVolumes implements agent.Runner.
-func (r *Runner) AnonymousVolumes(ctx context.Context, id string) (paths []string, _ error) {
-	res, err := r.engine.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
-	for _, m := range res.Container.Mounts {
-		named := slices.ContainsFunc(res.Container.HostConfig.Mounts, func(asked mount.Mount) bool { return asked.Source == m.Name })
-		if m.Type == mount.TypeVolume && m.RW && (!named || strings.Contains(m.Name, r.taskOf(id))) {
-			paths = append(paths, m.Destination)
-		}
-	}
-	slices.Sort(paths)
-	return paths, engine.Classify(err)
 }
 
 // awaitServing waits until a task accepts the connections that may be held for it. It returns false if there are none, or if it cannot tell.

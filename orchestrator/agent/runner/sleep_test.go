@@ -1,9 +1,11 @@
 package runner
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,7 +39,7 @@ func (f *fixture) testSleep(t *testing.T) {
 	f.keeper.Command = []string{filepath.Join(f.engine.dir, "task"), "echo"}
 	for name, test := range map[string]func(*sleepRig){
 		"ports": (*sleepRig).ports, "health": (*sleepRig).health, "postgres": (*sleepRig).postgres, "prune": (*sleepRig).prune, "restarts": (*sleepRig).restarts,
-		"typo": (*sleepRig).wrongPort,
+		"typo": (*sleepRig).wrongPort, "empty": (*sleepRig).emptyVolume,
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, dir := &sleepRig{T: t, fixture: f, managers: agenttest.NewManagers(&agenttest.Log{})}, t.TempDir()
@@ -117,6 +119,28 @@ func (r *sleepRig) ports() {
 	r.task.Service.Labels = nil
 	r.send(r.task.Assignment)
 	eventually.True(r, "the refusal goes with the label", func() bool { return !strings.HasPrefix(r.status().Err, unmounted.StaysAwake) })
+}
+
+// emptyVolume has the mounts of MongoDB, and fills the anonymous one after it was found empty.
+func (r *sleepRig) emptyVolume() {
+	r.spec().Mounts = []mount.Mount{{Type: "volume", Source: "documents", Target: "/db"}, {Type: "volume", Target: "/configdb"}}
+	r.wake(80)
+	eventually.True(r, "the task is fit to sleep", func() bool {
+		deaf, filled, err := r.FitToSleep(r.task.Task.ID)
+		return !deaf && filled == nil && err == nil && !strings.HasPrefix(r.status().Err, unmounted.StaysAwake)
+	})
+	res, err := r.engine.api.ContainerInspect(r.ctx, r.container(), client.ContainerInspectOptions{})
+	r.ok(nil, err)
+	all := res.Container.Mounts
+	m := all[slices.IndexFunc(all, func(m container.MountPoint) bool { return m.Destination == "/configdb" })]
+	r.ok(nil, os.WriteFile(m.Source+"/row", nil, 0o600))
+	if _, filled, err := r.FitToSleep(r.task.Task.ID); !slices.Equal(filled, []string{"/configdb"}) {
+		r.Errorf("got the filled volumes %v and error %v, want /configdb", filled, err)
+	}
+	r.send()
+	eventually.True(r, "the volume outlives its container", func() bool { return slices.Contains(r.SparedVolumes(r.ctx), m.Name) })
+	r.ok(os.Stat(m.Source + "/row"))
+	r.ok(nil, errors.Join(r.RemoveVolume(r.ctx, m.Name), r.RemoveVolume(r.ctx, "documents")))
 }
 
 func (r *sleepRig) wrongPort() {

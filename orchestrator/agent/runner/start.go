@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
@@ -19,14 +20,41 @@ import (
 // Start implements agent.Runner.
 func (r *Runner) Start(ctx context.Context, id string) (agent.Process, error) {
 	process, err := r.start(ctx, id)
+	return process, r.afterStart(ctx, id, err)
+}
+
+// AwaitHealthy implements agent.Runner.
+func (r *Runner) AwaitHealthy(ctx context.Context, id string) (agent.Process, error) {
+	for w := r.hub.watch(id, false); ; {
+		ev, err := w.next(ctx)
+		if err != nil {
+			return agent.Process{}, err
+		}
+		if process, done, err := r.checkStarted(ctx, id, w, ev, true); done && !errors.Is(err, agent.ErrUnhealthy) {
+			return process, r.afterStart(ctx, id, err)
+		}
+	}
+}
+
+// afterStart cleans up if a start has failed for good, and returns its error.
+func (r *Runner) afterStart(ctx context.Context, id string, err error) error {
 	if err != nil && ctx.Err() == nil && !errdefs.IsUnavailable(err) && !errors.Is(err, agent.ErrUnhealthy) {
+		if err := r.storage.EndProcess(ctx, id); err != nil {
+			return err
+		}
 		r.files.RemoveSecrets(r.taskOf(id))
 	}
-	return process, err
+	if failed, ok := errors.AsType[*agent.ExitError](err); ok {
+		failed.Exit = r.withFirstStart(id, failed.Exit)
+	}
+	return err
 }
 
 func (r *Runner) start(ctx context.Context, id string) (agent.Process, error) {
 	w := r.hub.watch(id, false)
+	if err := r.prepareData(ctx, id); err != nil {
+		return agent.Process{}, err
+	}
 	if err := r.launch(ctx, id); err != nil {
 		return agent.Process{}, err
 	}
@@ -76,15 +104,22 @@ func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event
 		w.inspectLater()
 		fallthrough
 	case container.Starting:
-		return process, ev == eventHealthy, nil
+		if ev != eventHealthy {
+			return process, false, nil
+		}
 	case container.NoHealthcheck:
 		if !serving {
 			netns.AwaitListen(ctx, "/proc", state.Pid, config)
 		}
-		return process, true, ctx.Err()
 	case container.Healthy:
 	}
-	return process, true, nil
+	if initializes(config, state) {
+		for initializes(config, state) && tick.Sleep(ctx, 2*minProbePause) {
+		}
+		return r.checkStarted(ctx, id, w, ev, false) // it may have failed, or not listen yet
+	}
+	r.endFirstStart(id, state)
+	return process, true, ctx.Err()
 }
 
 // launch starts the container. It is not canceled with ctx, because then it would be unknown

@@ -13,15 +13,16 @@ import (
 // Lease is how long a deploy stays open unless its manager renews it.
 const Lease = 20 * time.Second
 
-// Loop is a control loop of the leader. It closes the deploys of managers that have died, and removes the history of removed stacks and
-// the revisions that no deploy names.
+// Loop is a control loop of the leader. It stores the results of deploys, and closes those of managers that have died. It also removes
+// the history of removed stacks, and the revisions that no deploy names.
 type Loop struct {
 	book Book
 	log  *slog.Logger
 	// expires has the end of each open deploy's lease, by this manager's clock.
 	expires map[string]time.Time
 	// dirty has the stacks that may have something to remove.
-	dirty map[string]bool
+	dirty   map[string]bool
+	results results
 }
 
 // NewLoop returns a Loop.
@@ -35,6 +36,7 @@ func (l *Loop) Run(ctx context.Context) error { return control.Run(ctx, l.book.S
 // Reset implements control.Loop.
 func (l *Loop) Reset(v *store.View) {
 	l.expires, l.dirty = map[string]time.Time{}, map[string]bool{}
+	l.results = results{book: l.book, trials: map[string]*trial{}, failed: map[string]string{}}
 	for _, d := range v.Deploys() {
 		l.Observe(store.Event{New: d})
 	}
@@ -45,6 +47,7 @@ func (l *Loop) Reset(v *store.View) {
 
 // Observe implements control.Loop.
 func (l *Loop) Observe(e store.Event) {
+	l.results.observe(e)
 	switch o := e.Object().(type) {
 	case *store.Deploy:
 		delete(l.expires, o.ID)
@@ -79,7 +82,8 @@ func (l *Loop) Round(ctx context.Context) (again time.Time, err error) {
 		}
 		delete(l.dirty, stack)
 	}
-	return again, nil
+	next, err := l.results.round(ctx)
+	return control.Earlier(again, next), err
 }
 
 // stackExists reports whether a stack has a service or a network. "stack deploy --prune" may remove all services before it creates

@@ -16,6 +16,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -131,12 +132,20 @@ func recordServices(tx *store.Tx, d *store.Deploy) bool {
 			tx.Create(r)
 		}
 		d.Services[s.Spec.Name] = r.Digest
+		sent := s.SentIn == d.ID && !slices.Contains(d.Unsent, s.Spec.Name)
+		if sent || d.Restores != 0 && s.UpdateStatus != nil && s.UpdateStatus.CompletedAt == nil {
+			d.Awaits = append(d.Awaits, s.Spec.Name)
+		} else if digestOf(s.Spec) != r.Digest {
+			d.Rotated = append(d.Rotated, s.Spec.Name)
+		}
 		for _, a := range s.Spec.TaskTemplate.Networks {
 			if n := tx.Network(a.Target); n != nil {
 				d.Networks[n.ID] = n.Spec.Name
 			}
 		}
 	}
+	slices.Sort(d.Awaits)
+	d.Unsent = nil
 	return true
 }
 
@@ -144,6 +153,7 @@ func recordServices(tx *store.Tx, d *store.Deploy) bool {
 func revisionOf(s swarm.ServiceSpec) (*store.Revision, int) {
 	s = elastic.Resized(s, 1)
 	s.Labels, s.TaskTemplate.ForceUpdate = label.WithoutTranslated(s.Labels), 0
+	delete(s.Labels, label.Restarted)
 	data, _ := json.Marshal(s) // the spec has arrived as JSON
 	sum := sha256.Sum256(data)
 	return &store.Revision{Digest: hex.EncodeToString(sum[:16]), Spec: s}, len(data)
@@ -168,6 +178,7 @@ func addEntry(tx *store.Tx, d *store.Deploy) {
 	switch {
 	case len(d.Changed) > 0, previous.Incomplete && !d.Incomplete:
 	case !blocks(tx.View, d):
+		retry(tx, previous, d)
 		tx.Remove(d)
 		return
 	case previous.Incomplete && !blocks(tx.View, previous): // d takes its place
@@ -185,6 +196,16 @@ func addEntry(tx *store.Tx, d *store.Deploy) {
 	tx.Update(d)
 	for _, old := range entries[:max(0, len(entries)+1-limits.Deploys)] {
 		tx.Remove(old)
+	}
+}
+
+// retry has the leader judge an entry again that has not succeeded, if d repeats all of it.
+func retry(tx *store.Tx, entry, d *store.Deploy) {
+	unsent := slices.ContainsFunc(entry.Awaits, func(name string) bool { return !slices.Contains(d.Awaits, name) })
+	if (entry.Result == store.Failed || entry.Result == store.Replaced) && !d.Incomplete && !unsent {
+		next := *entry
+		next.Awaits, next.Result, next.Why, next.Retried = d.Awaits, store.Pending, "", time.Now().UTC()
+		tx.Update(&next)
 	}
 }
 

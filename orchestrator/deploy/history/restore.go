@@ -1,20 +1,25 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/images/registries"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
 
@@ -33,20 +38,23 @@ func Target(v *store.View, stack string, number uint64) (*store.Deploy, error) {
 	return nil, errdefs.ErrNotFound.WithMessage(fmt.Sprintf(`stack %s has no %s: see "meshctl stack history"`, stack, missing))
 }
 
-// Unfinished reports whether a deploy has not been rolled out: a service waits for its turn, or its update has failed. The result is
-// final when the next deploy begins.
+// Unfinished reports whether a deploy is no target for rollbacks. One that the next deploy replaces before it has a result is a target,
+// unless a service still waits for its turn or has failed by then.
 func Unfinished(v *store.View, d *store.Deploy) bool {
-	if d != last(v.DeploysOf(d.Stack)) {
+	if d.Result == store.RolledOut || d.Result == store.Failed || d != last(v.DeploysOf(d.Stack)) {
 		return d.Unfinished
 	}
 	for name, digest := range d.Services {
 		s := v.ServiceByName(name)
-		if s == nil || s.UpdateStatus == nil {
+		if s == nil {
 			continue
 		}
 		kept, changed := digestOf(s.Spec) == digest, slices.Contains(d.Changed, name)
-		held := s.Hold != nil && s.UpdateStatus.CompletedAt == nil
-		if kept && (held || changed && services.Paused(s)) || !kept && changed && strings.Contains(s.UpdateStatus.Message, services.RolledBack) {
+		held := s.Hold != nil && s.UpdateStatus != nil && s.UpdateStatus.CompletedAt == nil
+		crashed := d.Result == store.Pending && slices.ContainsFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
+			return t.SpecVersion == s.SpecVersion && tasklife.Failed(t) && !t.CreatedAt.Before(d.CreatedAt)
+		})
+		if kept && (held || changed && (services.Paused(s) || crashed)) || !kept && changed && s.Why().RolledBack {
 			return true
 		}
 	}
@@ -104,6 +112,7 @@ func restoreService(tx *store.Tx, to *store.Deploy, name string, admit deploy.Ad
 	if old == nil || old.Stack() != to.Stack { // Create refuses a name that another stack has taken
 		return ch.Create(tx, store.NewID(), admit, time.Now().UTC())
 	}
+	template.ContainerSpec = keepAdopted(template.ContainerSpec, &old.Spec)
 	if digestOf(old.Spec) == digestOf(ch.Spec) && !services.Paused(old) {
 		return nil
 	}
@@ -112,4 +121,23 @@ func restoreService(tx *store.Tx, to *store.Deploy, name string, admit deploy.Ad
 		ch.Auth = current.RegistryAuth // the earlier credentials may have expired
 	}
 	return ch.Update(tx, old, admit, time.Now().UTC())
+}
+
+// keptVolume matches the names that "meshctl compose" gives anonymous volumes.
+var keptVolume = regexp.MustCompile(`\..*[0-9a-f]{8}-\{\{.Task.Slot}}$`)
+
+// keepAdopted gives a version from before Compose's rules the volumes that now have the data of its anonymous ones, and their host name.
+func keepAdopted(earlier *swarm.ContainerSpec, now *swarm.ServiceSpec) *swarm.ContainerSpec {
+	has := now.TaskTemplate.ContainerSpec
+	if earlier == nil || has == nil || label.InProject(earlier) {
+		return earlier
+	}
+	c := *earlier
+	for _, m := range has.Mounts {
+		there := func(o mount.Mount) bool { return o.Target == m.Target }
+		if i := slices.IndexFunc(c.Mounts, there); keptVolume.MatchString(m.Source) && (i < 0 || c.Mounts[i].Type == m.Type && c.Mounts[i].Source == "") {
+			c.Mounts, c.Hostname = append(slices.DeleteFunc(slices.Clone(c.Mounts), there), m), cmp.Or(c.Hostname, has.Hostname)
+		}
+	}
+	return &c
 }

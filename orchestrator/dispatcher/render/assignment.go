@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -54,6 +55,9 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 		return out
 	}
 	out.Secrets, out.Configs = filesOf(v, spec.Template)
+	if c := v.Cluster(); c != nil {
+		out.LogLimit = label.LogBytes(c.Spec.Labels[label.LogLimit])
+	}
 	out.Reload = PendingReload(t)
 	out.Volumes = volumes.Assigned(v, t)
 	return out

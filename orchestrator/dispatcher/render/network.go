@@ -188,8 +188,19 @@ func Endpoint(v *store.View, t *store.Task, networkID string) (protocol.Endpoint
 		TaskID: t.ID, ServiceID: t.ServiceID, NodeID: t.NodeID, Slot: t.Slot,
 		Name: containerName(v, t), Hostname: host, HostnameClaimed: claimed,
 		ContainerID: containerID(t, state), Addrs: addrs, State: state,
-		Aliases: Aliases(t, networkID), Exposed: exposed, Egress: origin, Workload: workloadOf(v, t),
+		Aliases: ownNames(v, t, networkID, host), Exposed: exposed, Egress: origin, Workload: workloadOf(v, t),
 	}, true
+}
+
+// ownNames is like Aliases, and gives the replica of a project the name of its container in Compose, unless that is its host name.
+func ownNames(v *store.View, t *store.Task, networkID, host string) []string {
+	if spec := v.Spec(t.ServiceID, t.SpecVersion); spec != nil && label.InProject(spec.Template.ContainerSpec) {
+		labels := spec.Template.ContainerSpec.Labels
+		if name := label.ContainerNameOf(labels, labels[store.StackLabel], t.Slot); name != host && labels[label.ContainerName] == "" && isLabel(name) {
+			return []string{name}
+		}
+	}
+	return Aliases(t, networkID)
 }
 
 // Aliases returns the aliases of an attachment on a network. Tasks have those of their service.

@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label/publish"
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -33,7 +34,7 @@ func labelLost(s *store.Service) func(swarm.PortConfig) bool {
 	}
 }
 
-// listedIn matches the ports of a spec, which may have thousands. Those without a number match by their target.
+// listedIn matches the ports of a spec, which may have thousands. Those without a number match a chosen one by their target.
 func listedIn(e *swarm.EndpointSpec) func(swarm.PortConfig) bool {
 	identity := func(p swarm.PortConfig, number uint32) swarm.PortConfig {
 		return swarm.PortConfig{Protocol: cmp.Or(p.Protocol, "tcp"), PublishedPort: number, TargetPort: cmp.Or(number, p.TargetPort)}
@@ -42,5 +43,7 @@ func listedIn(e *swarm.EndpointSpec) func(swarm.PortConfig) bool {
 	for _, p := range cmp.Or(e, &swarm.EndpointSpec{}).Ports {
 		listed[identity(p, p.PublishedPort)] = true
 	}
-	return func(p swarm.PortConfig) bool { return listed[identity(p, p.PublishedPort)] || listed[identity(p, 0)] }
+	return func(p swarm.PortConfig) bool {
+		return listed[identity(p, p.PublishedPort)] || p.PublishedPort >= limits.FirstDynamicPort && listed[identity(p, 0)]
+	}
 }

@@ -32,4 +32,10 @@ func TestRemovedPortDoesNotOpenOnOtherAddresses(t *testing.T) {
 			t.Errorf("%s: the service has %v and the task %v, want %v", name, open, kept, want)
 		}
 	}
+	s.PreviousSpec = &swarm.ServiceSpec{Annotations: private, EndpointSpec: &s.Endpoint.Spec}
+	s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80}}}
+	task.Status.PortStatus.Ports = []swarm.PortConfig{{PublishedPort: 80, TargetPort: 80}}
+	if kept := keptPorts(s, task); len(kept) > 0 {
+		t.Errorf("after an update to a port without a number, the old task has %v on all addresses", kept)
+	}
 }

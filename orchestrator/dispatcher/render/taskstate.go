@@ -25,7 +25,7 @@ func EndpointState(t *store.Task) protocol.EndpointState {
 	if t == nil || !Live(t) {
 		return ""
 	}
-	running := t.Status.State == swarm.TaskStateRunning && !t.Hook() // a hook never gets connections
+	running := tasklife.Serves(t) && !t.Hook() // a hook never gets connections
 	switch {
 	case !tasklife.Wanted(t):
 		if running {

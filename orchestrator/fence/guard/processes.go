@@ -49,6 +49,9 @@ func send(signals map[string]syscall.Signal) (running map[string]bool, complete 
 	return running, err == nil
 }
 
+// Signal sends a signal to a container without the engine.
+func Signal(container string, sig syscall.Signal) { send(map[string]syscall.Signal{container: sig}) }
+
 func signalProcess(pid int, container string, signals map[string]syscall.Signal) {
 	process, err := os.FindProcess(pid)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -23,6 +24,8 @@ const (
 const (
 	// Tolerance is the factor by which the load may exceed its target without a further task.
 	Tolerance = 1.1
+	// ShrinkWait is how long a task that the load no longer needs waits for its clients to finish, before it is told to stop.
+	ShrinkWait = 5 * time.Minute
 	// defaultCPU is a share of one core, or of a lower limit.
 	defaultRequests, defaultCPU = 20, 0.7
 	minTarget, maxTarget        = 0.001, 1e6

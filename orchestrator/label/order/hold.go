@@ -9,8 +9,10 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Parts of the update status of a service that is held. meshctl reads them, so they must not change.
@@ -44,13 +46,18 @@ func Hold(v *store.View, old, next *store.Service, rollback bool, now time.Time)
 	old = cmp.Or(old, &store.Service{})
 	if old.Hold != nil {
 		next.PreviousSpec = old.PreviousSpec
+		if old.Hold.Failed && old.PreviousSpec != nil && stopped.Is(&old.Spec) { // the version that served until the stop comes back
+			next.PreviousSpec = copyOf(old.PreviousSpec)
+			next.PreviousSpec.Mode = next.Spec.Mode
+		}
 	}
 	next.Hold = nil
 	opened, same := openedAt(v, next.Stack()), next.SpecVersion == old.SpecVersion
 	switch {
 	case rollback && Once(&next.Spec): // an old migration must not run against a newer schema
 		next.Hold = &store.Hold{Since: now}
-		next.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateRollbackCompleted, Message: Skipped, StartedAt: &now, CompletedAt: &now}
+		next.SetUpdate(reasons.Update{Skipped: true},
+			swarm.UpdateStatus{State: swarm.UpdateStateRollbackCompleted, Message: Skipped, StartedAt: &now, CompletedAt: &now})
 	case old.Hold != nil && next.SpecVersion == old.Hold.Serving:
 		next.PreviousSpec = nil
 	case same && old.Hold != nil && old.Hold.Serving != 0 && opened.IsZero() && !reflect.DeepEqual(old.Spec.Mode, next.Spec.Mode):
@@ -59,7 +66,8 @@ func Hold(v *store.View, old, next *store.Service, rollback bool, now time.Time)
 	case !same, old.Hold != nil, runsAgain(v, next):
 		next.Hold, next.UpdateStatus = newHold(old, next, cmp.Or(opened, now)), nil
 		if !scaledToZero(next) {
-			next.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateUpdating, Message: Waiting + "the leader", StartedAt: &now}
+			next.SetUpdate(reasons.Update{Held: true},
+				swarm.UpdateStatus{State: swarm.UpdateStateUpdating, Message: Waiting + "the leader", StartedAt: &now})
 		}
 	}
 	if rollback {

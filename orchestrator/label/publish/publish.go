@@ -68,6 +68,27 @@ func Omits(list, addr string) bool {
 	return err == nil && a[0].prefix.Addr().IsGlobalUnicast() && len(selectors) > 0 && !slices.ContainsFunc(selectors, a[0].overlaps)
 }
 
+// OnLoopback reports whether a list is valid, and selects no addresses but those of loopback.
+func OnLoopback(list string) bool {
+	if list == "" {
+		return false
+	}
+	selectors, err := Parse(list)
+	return err == nil && !slices.ContainsFunc(selectors, func(s Selector) bool { // a prefix is masked, so a wider one begins elsewhere
+		return s.device != "lo" && !s.prefix.Addr().IsLoopback()
+	})
+}
+
+// AllOnLoopback reports whether a service with these labels has a port only on loopback, whatever its number is.
+func AllOnLoopback(labels map[string]string) bool {
+	for key, list := range labels {
+		if strings.HasPrefix(key, label.Publish+".") && !OnLoopback(list) {
+			return false
+		}
+	}
+	return OnLoopback(labels[label.Publish])
+}
+
 // Selector selects addresses of the node: those of an interface, or those within a prefix.
 type Selector struct {
 	device string
@@ -128,4 +149,16 @@ func Names(value string, addr netip.Addr) bool {
 		a, _ := netip.ParseAddr(strings.TrimSpace(item))
 		return a.Unmap() == addr
 	})
+}
+
+// Addresses returns the selectors of a list if all are single addresses, and otherwise nil.
+func Addresses(list string) (all []netip.Addr) {
+	for item := range strings.SplitSeq(list, ",") {
+		addr, err := netip.ParseAddr(item)
+		if err != nil {
+			return nil
+		}
+		all = append(all, addr)
+	}
+	return all
 }

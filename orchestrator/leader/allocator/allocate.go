@@ -26,6 +26,7 @@ type clusterState interface {
 	Service(id string) *store.Service
 	Task(id string) *store.Task
 	Node(id string) *store.Node
+	Stacks() []*store.Stack
 }
 
 // taskNetworks holds the networks of a task template.
@@ -115,7 +116,7 @@ func (al *allocations) allocatePorts(v clusterState, s *store.Service, spec swar
 		}
 		var err error
 		if p.PublishedPort == 0 {
-			if p.PublishedPort, err = al.freePort(p.Protocol); err != nil {
+			if p.PublishedPort, err = al.freePort(p.Protocol, store.GrantedToOthers(v.Stacks(), s.Stack())); err != nil {
 				return nil, err
 			}
 		}

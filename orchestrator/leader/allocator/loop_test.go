@@ -238,6 +238,34 @@ func TestNetworks(t *testing.T) {
 	})
 }
 
+func TestChosenPortsAreNotGrantedToOthers(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.do(func(tx *store.Tx) {
+			c := *tx.Cluster()
+			c.Level = store.LevelMarks
+			tx.Update(&c)
+		})
+		cl.create(&store.Stack{Name: "bank", Ports: []string{"30000/tcp", "127.0.0.1:30001/tcp", "30003-32767/tcp", "30002/udp", "auto"}})
+		cl.service("web", nil, swarm.PortConfig{TargetPort: 80})
+		cl.service("waits", nil, swarm.PortConfig{TargetPort: 80})
+		own := &store.Service{}
+		own.ID, own.Spec.Name, own.Spec.Labels = "own", "own", map[string]string{store.StackLabel: "bank"}
+		own.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80}}}
+		cl.create(own)
+		ports := func(id string) (all []swarm.PortConfig) {
+			cl.view(func(v *store.View) { all = v.Service(id).Endpoint.Ports })
+			return all
+		}
+		if p := ports("web"); len(p) != 1 || p[0].PublishedPort != 30002 || len(ports("waits")) != 0 || len(ports("own")) != 1 {
+			t.Errorf("got %v, %v and %v, want 30002, none, and one for bank", p, ports("waits"), ports("own"))
+		}
+		cl.do(func(tx *store.Tx) { tx.Remove(tx.Stack("bank")) })
+		if len(ports("waits")) != 1 {
+			t.Error("a service gets no port after the grant was taken back")
+		}
+	})
+}
+
 func TestServicesAndTasks(t *testing.T) {
 	runCluster(t, func(cl *testCluster) {
 		cl.create(newNetwork("front"), newNetwork("back"))

@@ -47,6 +47,8 @@ func (l *Loop) Observe(e store.Event) {
 			return
 		}
 		l.observeTask(o)
+	case *store.Stack:
+		l.allocs.freed = true // it may have given ports back
 	case *store.Node:
 		if e.New == nil || o.Status.State == swarm.NodeStateDown {
 			l.allocs.freed = true // a task may be waiting for one on this node to stop

@@ -103,16 +103,16 @@ func dynamicHostPorts(t *store.Task) []port {
 	return out
 }
 
-// freePort returns a port that no service publishes. It avoids the ports of attached
+// freePort returns a port that no service publishes, and that is not granted to another stack. It avoids the ports of attached
 // containers, unless there is no other.
-func (al *allocations) freePort(protocol network.IPProtocol) (uint32, error) {
+func (al *allocations) freePort(protocol network.IPProtocol, granted func(network.IPProtocol, uint32) bool) (uint32, error) {
 	for _, avoid := range []map[port]int{al.attachmentPorts.count, nil} {
 		for range limits.LastDynamicPort - limits.FirstDynamicPort + 1 {
 			p := port{protocol, al.nextPort}
 			if al.nextPort++; al.nextPort > limits.LastDynamicPort {
 				al.nextPort = limits.FirstDynamicPort
 			}
-			if _, taken := al.ports[p]; !taken && al.taskPorts.count[p] == 0 && avoid[p] == 0 {
+			if _, taken := al.ports[p]; !taken && al.taskPorts.count[p] == 0 && avoid[p] == 0 && !granted(protocol, p.number) {
 				return p.number, nil
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -21,8 +22,8 @@ func follows(spec *swarm.ServiceSpec) (elastic.Scale, bool) {
 	return rule, scales && rule.Clamp(elastic.Replicas(spec)) == elastic.Replicas(spec)
 }
 
-// apply stores a decision, as far as the limits allow.
-func (l *loop) apply(tx *store.Tx, s *store.Service, rule elastic.Scale, d decision) {
+// apply stores a decision, as far as the limits allow. busy has the tasks with clients.
+func (l *loop) apply(tx *store.Tx, s *store.Service, rule elastic.Scale, d decision, busy []string) {
 	have := elastic.Replicas(s.Active())
 	refusal := func(n int) error { return l.Fits(tx.View, s, resized(s, n)) }
 	if d.replicas > have {
@@ -47,6 +48,9 @@ func (l *loop) apply(tx *store.Tx, s *store.Service, rule elastic.Scale, d decis
 	next := resized(s, d.replicas)
 	next.Scaling = &is
 	tx.Update(next)
+	if d.replicas < have && !s.Asleep() {
+		services.Shrink(tx, next, busy)
+	}
 	if grants := tx.Stack(s.Stack()); grants != nil && d.replicas > have {
 		tx.Update(grants) // conflicts with a deploy that counts on the same room
 	}

@@ -109,7 +109,7 @@ func (l *loop) decideAll(ctx context.Context, now time.Time) (err error) {
 				return nil
 			}
 			if rule, scales := follows(s.Active()); scales && rule == t.rule && Admit(tx.View, s.Active(), s) == nil {
-				l.apply(tx, s, rule, t.step(tx.View, s, sample{at: now, load: load, unsure: !complete || !known || use.Partial}))
+				l.apply(tx, s, rule, t.step(tx.View, s, sample{at: now, load: load, unsure: !complete || !known || use.Partial}), use.Busy)
 			}
 			return nil
 		}))

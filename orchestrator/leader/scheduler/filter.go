@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/base/phrase"
@@ -24,6 +25,8 @@ type requirements struct {
 	preferences   []string
 	// ingressPorts holds ports of the routing mesh, which tasks must not get.
 	ingressPorts map[hostPort]bool
+	// granted reports whether another stack has a grant for a port.
+	granted func(network.IPProtocol, uint32) bool
 	// services maps service IDs to their published ports and names.
 	services map[string]publishedPorts
 	needs    []need

@@ -33,6 +33,7 @@ type Loop struct {
 	reservations map[version]*reservation
 	// services holds the published ports of all services.
 	services map[string]publishedPorts
+	grants   []*store.Stack
 	// networkNeeds holds what networks need of nodes, and labels the labels of services that need something. Both are by ID.
 	networkNeeds map[string]need
 	labels       map[string][]*label.Label
@@ -86,7 +87,7 @@ func (l *Loop) Reset(v *store.View) {
 	services, tasks := v.Services(), v.Tasks()
 	l.nodes, l.indexes, l.tasks = map[string]*node{}, newIndexes(), make(map[string]assignment, len(tasks))
 	l.specs, l.reservations = make(map[version]*store.Spec, len(services)), make(map[version]*reservation, len(services))
-	l.services = make(map[string]publishedPorts, len(services))
+	l.services, l.grants = make(map[string]publishedPorts, len(services)), v.Stacks()
 	l.pending, l.unschedulable, l.queue = map[string]*store.Task{}, map[string]*store.Task{}, nil
 	l.rebalanceAt, l.batchSize = map[string]time.Time{}, control.MaxBatch
 	l.networkNeeds, l.labels, l.underPolicy = map[string]need{}, map[string][]*label.Label{}, map[version]bool{}
@@ -132,6 +133,11 @@ func (l *Loop) Observe(e store.Event) {
 		l.defaultLog, l.retryUnschedulable = o.Spec.TaskDefaults.LogDriver, true
 	case *store.Volume, *store.VolumeOp, *store.Repository:
 		l.retryUnschedulable = true
+	case *store.Stack:
+		l.retryUnschedulable = true
+		if l.grants = slices.DeleteFunc(l.grants, func(s *store.Stack) bool { return s.Name == o.Name }); !gone {
+			l.grants = append(l.grants, o)
+		}
 	case *store.Network:
 		l.retryUnderPolicy()
 		if l.observeNetwork(o); gone {

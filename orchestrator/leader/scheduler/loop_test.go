@@ -264,6 +264,27 @@ func TestDynamicHostPorts(t *testing.T) {
 			}
 		}
 	})
+	runCluster(t, func(cl *testCluster) { // nor one that is granted to another stack
+		cl.nodes(1, 1, nil)
+		cl.do(func(tx *store.Tx) { tx.Create(&store.Cluster{Level: store.LevelMarks}) })
+		cl.do(func(tx *store.Tx) {
+			tx.Create(&store.Stack{Name: "bank", Ports: []string{"127.0.0.1:32760-32767/tcp"}})
+		})
+		cl.service("a", open)
+		cl.service("bank", func(s *swarm.ServiceSpec) { open(s); s.Labels = map[string]string{store.StackLabel: "bank"} })
+		cl.tasks("a", 1, 1)
+		cl.stop()
+		cl.start()
+		cl.tasks("a", 2, 2)
+		cl.tasks("bank", 1, 1)
+		for id, want := range map[string]string{
+			"a.001": "[32759/tcp 32767/udp]", "a.002": "[32758/tcp 32766/udp]", "bank.001": "[32767/tcp 32765/udp]",
+		} {
+			if got := fmt.Sprint(portsOf(cl.task(id).Status.PortStatus.Ports)); got != want {
+				t.Errorf("%s has ports %s, want %s", id, got, want)
+			}
+		}
+	})
 	runCluster(t, func(cl *testCluster) {
 		cl.nodes(1, 1, nil)
 		cl.service("host", func(s *swarm.ServiceSpec) {

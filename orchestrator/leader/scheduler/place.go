@@ -54,7 +54,7 @@ func (l *Loop) requirements(v version) *requirements {
 	req.services, req.needs = l.services, l.needsOf(v, &s.Template)
 	req.plugins = placement.PluginsOf(&s.Template, l.defaultLog)
 	if len(req.ports) > 0 {
-		req.ingressPorts = ingressPorts(l.services)
+		req.ingressPorts, req.granted = ingressPorts(l.services), store.GrantedToOthers(l.grants, l.services[v.service].stack)
 	}
 	return &req
 }

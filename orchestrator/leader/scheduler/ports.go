@@ -27,7 +27,7 @@ func hostPortOf(p swarm.PortConfig) hostPort {
 
 // publishedPorts holds the name and the published ports of a service.
 type publishedPorts struct {
-	name string
+	name, stack string
 	// host holds the ports in mode host. For those without a number, each task gets one.
 	host []swarm.PortConfig
 	// ingress holds the ports of the routing mesh, which are taken on every node.
@@ -35,7 +35,7 @@ type publishedPorts struct {
 }
 
 func publishedPortsOf(s *store.Service) publishedPorts {
-	out := publishedPorts{name: s.Spec.Name}
+	out := publishedPorts{name: s.Spec.Name, stack: s.Stack()}
 	ports := s.Endpoint.Ports
 	if s.Active().EndpointSpec != nil {
 		ports = append(slices.Clone(s.Active().EndpointSpec.Ports), ports...)
@@ -84,7 +84,10 @@ func (n *node) assignPorts(req *requirements) (ports []swarm.PortConfig, ok bool
 	for _, p := range req.ports {
 		key := hostPortOf(p)
 		if key.number == 0 {
-			for key.number = cmp.Or(free[key.protocol], limits.LastDynamicPort); key.number >= limits.FirstDynamicPort && (n.ports[key] > 0 || req.ingressPorts[key] || assigned[key]); {
+			taken := func() bool {
+				return n.ports[key] > 0 || req.ingressPorts[key] || assigned[key] || req.granted(key.protocol, key.number)
+			}
+			for key.number = cmp.Or(free[key.protocol], limits.LastDynamicPort); key.number >= limits.FirstDynamicPort && taken(); {
 				key.number--
 			}
 			if free[key.protocol] = key.number; key.number < limits.FirstDynamicPort {

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -19,9 +20,16 @@ import (
 func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 	c := h.first()
 	n, other := l.nodes[c.NodeID], h.Missing(c.NodeID)
+	if l.rejoined(n) {
+		return fmt.Sprintf("%s (%s%s is on node %s, which has left and joined again; remove its former entry: meshctl node rm %s)",
+			NoNode, VolumeAway, c.Name, c.Hostname, n.ID)
+	}
 	why, remedy := explainNode(n, req)
 	const empty = "start with an empty volume: meshctl volume release "
 	otherwise := empty + c.Name
+	if h.clone != "" {
+		otherwise = "start with the copy on node " + h.clone + ", which may be OLD: meshctl volume release " + c.Name
+	}
 	if h.guest && n != nil && up(n.Node) { // a release would take the data from its owner
 		otherwise = "give this service a separate copy with the label " + label.Volume + "=" + volumes.Anywhere
 	}
@@ -44,10 +52,23 @@ func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 		return fmt.Sprintf("%s%s to leave node %s: %s", tasklife.AwaitsVolume, c.Name, c.Hostname, wait.reason)
 	case leaving:
 		why, otherwise = why+", and cannot move because "+wait.reason, "choose a node: meshctl volume move "+c.Name+" --to NODE"
-	case n.Supports(feature.VolumeOps):
+	case n.Supports(feature.VolumeOps) && (c.Options == 0 || c.Options == volumes.Checksum("local", nil)): // a bound directory cannot move
 		remedy += ", use meshctl volume move"
 	}
 	return fmt.Sprintf("%s (%s%s is on node %s, %s; %s, or %s)", NoNode, VolumeAway, c.Name, c.Hostname, why, remedy, otherwise)
+}
+
+// rejoined reports whether a node has left, and another one has its hostname now. That one inherits the volumes when n is removed.
+func (l *Loop) rejoined(n *node) bool {
+	if n == nil || up(n.Node) || n.Why() != reasons.Left {
+		return false
+	}
+	for _, other := range l.nodes {
+		if up(other.Node) && other.Hostname() == n.Hostname() {
+			return true
+		}
+	}
+	return false
 }
 
 // explainLoss returns the error of a task whose data is missing, and until when it is true. Both are zero if nothing is missing.

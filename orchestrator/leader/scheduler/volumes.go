@@ -33,6 +33,8 @@ type home struct {
 	backup store.VolumeBackup
 	// oldCopy says how to get an old copy that is newer than the backup, or is "".
 	oldCopy string
+	// clone is the hostname of a node that was made from a snapshot with the first volume, or "".
+	clone string
 	// guest is set if the first volume belongs only to other services.
 	guest bool
 	// loss describes a copy of the task that is missing, with the ways out, or is "". It is true until lossAges, unless that is zero.
@@ -62,7 +64,7 @@ func homeOf(v *store.View, locator volumes.Locator, t *store.Task) home {
 	h := home{barred: locator.BarredNodes(t)}
 	if tasklife.In(t, tasklife.AheadOfData) {
 		if stopsTasks(v, t.NodeID) { // a lack of room would end the operation
-			h.awaits = volumes.Barred(v, t)
+			_, h.awaits = volumes.Barred(v, t)
 		}
 		return h
 	}
@@ -85,6 +87,11 @@ func homeOf(v *store.View, locator volumes.Locator, t *store.Task) home {
 		}
 		h.backup = volumes.NewestBackup(v, c)
 		h.oldCopy = volumes.OldCopyAdvice(v, c, h.backup.Time)
+		for _, o := range v.VolumesNamed(c.Name) {
+			if o.NodeID != c.NodeID && o.Mark != "" && o.Mark == c.Mark && !o.Stale && !o.Missing {
+				h.clone = o.Hostname
+			}
+		}
 		h.guest = !volumes.HasData(v, volumes.On(t, c.NodeID)) && slices.ContainsFunc(c.Services, func(owner string) bool { return v.ServiceByName(owner) != nil })
 		h.loss, h.lossAges = explainLoss(v, h.Home)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // testCluster is a store with a service orchestrator. The test plays the scheduler and the
@@ -208,6 +209,9 @@ func forceUpdate(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }
 
 func (cl *testCluster) service() (s *store.Service) {
 	cl.store.View(func(v *store.View) { s = v.Service("svc") })
+	if s != nil && s.Why() != reasons.UpdateFromText(s.UpdateStatus) { // meshctl has only the text
+		cl.Errorf("the status %q reads as %+v, want %+v", s.UpdateStatus.Message, reasons.UpdateFromText(s.UpdateStatus), s.Why())
+	}
 	return s
 }
 

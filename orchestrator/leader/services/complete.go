@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Docker's client reports success as soon as it sees the state completed, so a service gets it only when it runs as requested.
@@ -18,19 +18,21 @@ import (
 // completeUpdate ends an update or a rollback, after which some slots may still have no node.
 func (w statusWriter) completeUpdate(unplaced int) {
 	end := func(s *swarm.UpdateStatus) { s.CompletedAt = &w.now }
-	status, note := w.current(), ""
-	if strings.HasSuffix(status.Message, noRoom) {
+	status, why, note := w.current(), w.why(), ""
+	if why.NoRoom {
 		note = noRoom
 	}
 	if status.State == swarm.UpdateStateRollbackStarted {
 		message := "rollback completed" + note + unplacedNote(unplaced)
-		if strings.HasPrefix(status.Message, RolledBack) { // not by a user, who has to learn the reason
+		if why.RolledBack { // not by a user, who has to learn the reason
 			message = "rollback completed: " + status.Message
 		}
-		w.set(swarm.UpdateStateRollbackCompleted, message, end)
+		w.set(swarm.UpdateStateRollbackCompleted, why, message, end)
 		return
 	}
-	w.set(swarm.UpdateStateCompleted, "update completed"+cmp.Or(note, w.orderNote())+unplacedNote(unplaced)+w.verdictNote(), end)
+	why.Warning = cmp.Or(w.verdict.Worse, why.Warning)
+	why.TooFew = w.verdict.TooFew && why.Warning == ""
+	w.set(swarm.UpdateStateCompleted, why, "update completed"+cmp.Or(note, w.orderNote())+unplacedNote(unplaced)+verdictNote(why), end)
 }
 
 // completeChange reports the end of a change that replaces no task, such as a new port or number of replicas. Such a change has no state
@@ -58,7 +60,7 @@ func (u *updater) completeChange(slots []*slot, d *decision) {
 		d.wake(end)
 	default:
 		requested := u.service.UpdatedAt
-		u.status.set(swarm.UpdateStateCompleted, "update completed"+unplacedNote(unplaced), func(s *swarm.UpdateStatus) {
+		u.status.set(swarm.UpdateStateCompleted, reasons.Update{}, "update completed"+unplacedNote(unplaced), func(s *swarm.UpdateStatus) {
 			s.StartedAt, s.CompletedAt = &requested, &u.now
 		})
 	}

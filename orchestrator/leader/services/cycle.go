@@ -39,6 +39,8 @@ type snapshot struct {
 	maxTasks int
 	// standbys is set if all managers know standby tasks, and successors that wait for a running task. An earlier version would start them.
 	standbys bool
+	// held is set if service is the version that serves during a hold. Its own update may have been paused.
+	held bool
 	// renewed is Loop.renewed.
 	renewed map[string]time.Time
 	// rules keeps parsed rules between cycles. It may be nil.
@@ -85,6 +87,12 @@ func (c *cycle) isCurrent(t *store.Task) bool {
 		return t.JobIteration != nil && t.JobIteration.Index == c.iteration()
 	}
 	return t.SpecVersion == c.service.SpecVersion
+}
+
+// keepsOld reports whether tasks of earlier versions are restarted as they are. A paused rollback must not keep what it was to remove.
+func (c *cycle) keepsOld() bool {
+	u := c.service.UpdateStatus
+	return c.held || u != nil && u.State == swarm.UpdateStatePaused && c.service.UpdateVersion == c.service.SpecVersion
 }
 
 // targetState returns the desired state of a task that should do its work now.

@@ -66,6 +66,7 @@ func decide(s snapshot) decision {
 	var d decision
 	if s.service == nil {
 		d.remove(s.tasks)
+		d.endWaits(s.tasks)
 		return d
 	}
 	r := newReconciler(s)
@@ -80,6 +81,9 @@ func decide(s snapshot) decision {
 	} else if slots := r.reconcileTasks(&d); !tasklife.IsJob(s.service.Spec.Mode) {
 		u := updater{r.cycle, &r.restarts, &r.launcher, &r.evictor, statusWriter{r.cycle, &d}}
 		u.reconcileUpdate(slots, &d)
+	}
+	if len(d.steps) == 0 { // a task may change only once in a batch, and each step leads to another decision
+		serveUnhealthy(r.tasks, &d)
 	}
 	return d
 }
@@ -110,6 +114,9 @@ func newReconciler(snap snapshot) *reconciler {
 
 // reconcileTasks scales the service and replaces the tasks that cannot stay. It returns the slots that remain, or nil for a job.
 func (r *reconciler) reconcileTasks(d *decision) []*slot {
+	if r.evictor.keepStopped(d) {
+		return nil
+	}
 	slots := r.slots()
 	r.evictor.resolveStranded(slots, d)
 	switch {

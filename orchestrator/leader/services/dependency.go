@@ -1,16 +1,20 @@
 package services
 
 import (
+	"cmp"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 const (
@@ -28,9 +32,9 @@ func (g gate) awaitStack() bool {
 	incomplete := func(d *store.Deploy) bool { return d.Incomplete && d.CreatedAt.Equal(g.service.Hold.Since) }
 	switch {
 	case g.view.Deploying(stack):
-		g.wait(order.Waiting + "the rest of the stack")
+		g.wait(reasons.Update{}, order.Waiting+"the rest of the stack")
 	case len(order.Dependencies(g.service)) > 0 && slices.ContainsFunc(g.view.DeploysOf(stack), incomplete):
-		g.fail("only a part of the stack has arrived; deploy it again")
+		g.fail(reasons.Update{}, "only a part of the stack has arrived; deploy it again")
 	default:
 		return false
 	}
@@ -39,11 +43,16 @@ func (g gate) awaitStack() bool {
 
 // awaitDependencies reports whether a dependency is not ready. If one has failed, so does the hold.
 func (g gate) awaitDependencies() bool {
+	if spec := &g.service.Spec; spec.Labels[label.Restarted] == strconv.FormatUint(spec.TaskTemplate.ForceUpdate, 10) {
+		return false
+	}
 	var messages []string
+	var first reasons.Update
 	for _, dep := range order.Dependencies(g.service) {
 		other := dep.Find(g.service, g.view.ServiceByName)
 		if other == nil {
 			if !dep.Optional {
+				first = cmp.Or(first, reasons.Update{Service: dep.Name, Missing: true})
 				messages = append(messages, dep.Name+" "+order.Missing)
 			}
 			continue
@@ -51,14 +60,15 @@ func (g gate) awaitDependencies() bool {
 		switch ready, failure := g.checkDependency(other, dep); {
 		case ready, failure != "" && dep.Optional:
 		case failure != "":
-			g.fail("service " + other.Spec.Name + " " + failure)
+			g.fail(reasons.Update{Service: other.Spec.Name}, "service "+other.Spec.Name+" "+failure)
 			return true
 		default:
+			first = cmp.Or(first, reasons.Update{Service: other.Spec.Name})
 			messages, g.d.awaits = append(messages, other.Spec.Name+" to be "+string(dep.Condition)), append(g.d.awaits, other.ID)
 		}
 	}
 	if len(messages) > 0 {
-		g.wait(order.WaitingForService + messages[0])
+		g.wait(first, order.WaitingForService+messages[0])
 		g.d.wake(g.now.Add(dependencyPoll))
 	}
 	return len(messages) > 0
@@ -77,13 +87,15 @@ func (g gate) checkDependency(s *store.Service, dep order.Dependency) (ready boo
 	snap.id, snap.service, snap.tasks, snap.specs = s.ID, s, g.view.TasksOfService(s.ID), g.view.SpecsOf(s.ID)
 	r, status := newReconciler(snap), s.UpdateStatus
 	switch {
+	case dep.Condition == order.Completed && stopped.Is(&s.Spec):
+		return false, "was stopped before its end"
 	case Tasks(s.Spec.Mode, 1) == 0:
 		return true, ""
 	case s.Hold != nil && s.Hold.Failed:
 		return false, "has not started its new version"
 	case s.Hold != nil, scheduleOf(s) != nil, r == nil:
 		return !order.Waits(s), ""
-	case status != nil && strings.Contains(status.Message, RolledBack) && status.StartedAt != nil && !status.StartedAt.Before(g.service.Hold.Since):
+	case s.Why().RolledBack && status.StartedAt != nil && !status.StartedAt.Before(g.service.Hold.Since):
 		return false, "was rolled back"
 	}
 	p := dependency{r.cycle, &r.restarts, dep}
@@ -99,7 +111,9 @@ func (p dependency) checkSlots(all []*slot, d *decision) (ready bool, failure st
 	met, unplaced := 0, 0
 	for _, s := range slots {
 		outdated := slices.ContainsFunc(s.wanted, func(t *store.Task) bool { return !p.isCurrent(t) })
-		failed := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return p.isCurrent(t) && tasklife.Failed(t) })
+		failed := slices.IndexFunc(s.tasks, func(t *store.Task) bool {
+			return p.isCurrent(t) && (tasklife.Failed(t) || tasklife.Unhealthy(t))
+		})
 		switch {
 		case !outdated && slices.ContainsFunc(s.tasks, func(t *store.Task) bool { return p.meets(t, d) }):
 			met++

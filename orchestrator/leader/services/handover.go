@@ -2,13 +2,13 @@ package services
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -35,12 +35,17 @@ type handovers struct {
 	// busy holds the nodes with a task whose successor is about to run, and stopping caches anyStopping. Both are nil until needed.
 	busy     map[string]bool
 	stopping *bool
+	// stopped counts the incumbents that this cycle stops.
+	stopped int
 }
 
 // superfluous reports whether t is a successor that does not run yet, and whose reason is gone: its update was replaced, rolled back or
 // paused, or the incumbent can stay on its node.
 func (h *handovers) superfluous(s *slot, t *store.Task) bool {
 	if s.incumbent == nil || !starting(t) {
+		return false
+	}
+	if s.moving && h.keepsOld() && t.SpecVersion == s.incumbent.SpecVersion {
 		return false
 	}
 	return !h.isCurrent(t) || !s.moving && (h.isCurrent(s.incumbent) || Paused(h.service) && t.DesiredState == swarm.TaskStateReady)
@@ -66,8 +71,9 @@ func (h *handovers) handOver(s *slot, t *store.Task, d *decision) step {
 		}
 	case h.prepared(t):
 		w := statusWriter{h.cycle, d}
-		if status := w.current(); h.startsFirst() && status != nil && inProgress(status.State) && !strings.HasSuffix(status.Message, noRoom) {
-			w.set(status.State, status.Message+noRoom, nil)
+		if status, why := w.current(), w.why(); h.startsFirst() && status != nil && inProgress(status.State) && !why.NoRoom {
+			why.NoRoom = true
+			w.set(status.State, why, status.Message+noRoom, nil)
 		}
 		return h.stopIncumbent(s, t)
 	}
@@ -94,9 +100,10 @@ func (h *handovers) makeRoom(s *slot, t *store.Task) step {
 
 // stopIncumbent returns the step that ends a handover to t. It is empty while the new version is suspect.
 func (h *handovers) stopIncumbent(s *slot, t *store.Task) step {
-	if h.heldByVerdict() && !s.moving {
+	if !s.moving && (h.heldByVerdict() || h.keepsLastOld()) {
 		return step{}
 	}
+	h.stopped++
 	st := step{update: []*store.Task{h.evictor.shutDown(s.incumbent)}}
 	if tasklife.In(t, tasklife.Standby) {
 		st.update, st.create = append(st.update, withDesiredState(t, swarm.TaskStateRemove)), h.launcher.newSuccessor(s)
@@ -125,11 +132,13 @@ func (h *handovers) prepared(t *store.Task) bool {
 
 // needsStopFirst reports whether the node of a task does not start it, because its predecessor writes to the same data.
 func needsStopFirst(t *store.Task) bool {
-	return t.Status.State == swarm.TaskStateReady && t.Status.Message == tasklife.NeedsStopFirst
+	return t.Status.State == swarm.TaskStateReady && t.Why().Has(reasons.NeedsStopFirst)
 }
 
 // waitsForDataOf reports whether t starts only after its predecessor old was stopped.
-func waitsForDataOf(t, old *store.Task) bool { return needsStopFirst(t) && t.NodeID == old.NodeID }
+func waitsForDataOf(t, old *store.Task) bool {
+	return needsStopFirst(t) && (t.NodeID == old.NodeID || old.Serves != nil)
+}
 
 // interchangeable reports whether the service runs several replicas that have nothing of their own. One more does no harm then, whatever
 // its update order.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // A version that is held (package order) passes these stages. Each is stored with the change that begins the next, so a new leader
@@ -53,6 +55,9 @@ func (g gate) advance() {
 
 // keepServing reconciles the tasks as if the held version had not been requested. It replaces none that works.
 func (g gate) keepServing() {
+	if g.evictor.keepStopped(g.d) {
+		return
+	}
 	if Tasks(g.service.Spec.Mode, 1) == 0 {
 		g.d.remove(g.tasks)
 		return
@@ -63,7 +68,7 @@ func (g gate) keepServing() {
 	serving, snap := *g.service, g.snapshot
 	serving.SpecVersion, serving.UpdateStatus = serving.Hold.Serving, nil
 	serving.Spec.Mode, serving.Spec.TaskTemplate = serving.PreviousSpec.Mode, serving.PreviousSpec.TaskTemplate
-	snap.service = &serving
+	snap.service, snap.held = &serving, !tasklife.IsJob(serving.Spec.Mode)
 	if r := newReconciler(snap); r != nil {
 		r.reconcileTasks(g.d)
 	}
@@ -83,23 +88,25 @@ func (g gate) change() *store.Service {
 }
 
 // wait shows a message that begins with order.Waiting.
-func (g gate) wait(message string) {
-	if g.service.UpdateStatus.Message != message {
+func (g gate) wait(why reasons.Update, message string) {
+	if why.Held = true; g.service.UpdateStatus.Message != message {
 		g.change()
-		statusWriter{g.cycle, g.d}.set(swarm.UpdateStateUpdating, message, nil)
+		statusWriter{g.cycle, g.d}.set(swarm.UpdateStateUpdating, why, message, nil)
 	}
 }
 
 // fail pauses the update or rolls it back. The failure action "continue" pauses, too.
-func (g gate) fail(reason string) {
+func (g gate) fail(why reasons.Update, reason string) {
 	s := g.change()
 	if updateConfig(s, swarm.UpdateStateUpdating).FailureAction != swarm.UpdateFailureActionRollback || s.Hold.Serving == 0 || s.PreviousSpec == nil {
 		s.Hold.Failed, s.Hold.Task = true, ""
-		statusWriter{g.cycle, g.d}.set(swarm.UpdateStatePaused, "update paused because "+reason, nil)
+		statusWriter{g.cycle, g.d}.set(swarm.UpdateStatePaused, why, "update paused because "+reason, nil)
 		return
 	}
 	s.Spec, s.SpecVersion, s.PreviousSpec, s.Hold = *s.PreviousSpec, s.Hold.Serving, nil, nil
-	statusWriter{g.cycle, g.d}.set(swarm.UpdateStateRollbackStarted, RolledBack+"because "+reason, func(u *swarm.UpdateStatus) { u.StartedAt = &g.now })
+	why.RolledBack = true
+	statusWriter{g.cycle, g.d}.set(swarm.UpdateStateRollbackStarted, why, RolledBack+"because "+reason,
+		func(u *swarm.UpdateStatus) { u.StartedAt = &g.now })
 }
 
 // release ends the hold. A service that runs once loses its failed tasks first, so that their slots are filled again.

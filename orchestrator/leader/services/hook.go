@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // A hook is a task of its service with a template of its own and without a slot. It is prepared in the desired state ready. Until it is
@@ -61,15 +62,15 @@ func (g gate) followHook(t *store.Task, name string) {
 		next := g.change().Hold
 		next.Done, next.Task = next.Done+1, ""
 	case tasklife.Failed(t), lost && t.DesiredState != swarm.TaskStateReady:
-		g.fail(name + " " + failureOf(t))
+		g.fail(reasons.Update{Task: t.ID}, name+" "+failureOf(t))
 	case lost:
 		g.change().Hold.Task = ""
 	case t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady && !g.data.bars(t, g.d):
 		g.d.update(toldToStart(t, swarm.TaskStateComplete))
 	case tasklife.Placed(t) && !placement.Reached(g.nodes[t.NodeID]):
-		g.wait(order.Waiting + "the node of " + name + " to return (task " + t.ID + ")")
+		g.wait(reasons.Update{Task: t.ID}, order.Waiting+"the node of "+name+" to return (task "+t.ID+")")
 	default:
-		g.wait(order.Waiting + name + " (task " + t.ID + ")")
+		g.wait(reasons.Update{Task: t.ID}, order.Waiting+name+" (task "+t.ID+")")
 	}
 }
 
@@ -78,7 +79,7 @@ func failureOf(t *store.Task) string {
 	if !tasklife.Failed(t) {
 		return "lost task " + t.ID + ", and the result is unknown; check it, and deploy again to repeat it"
 	}
-	return "failed in task " + t.ID + ": " + cmp.Or(tasklife.Problem(t.Status), string(t.Status.State))
+	return "failed in task " + t.ID + ": " + cmp.Or(tasklife.Problem(t), string(t.Status.State))
 }
 
 // hookLost reports whether a hook has to be given up because of its node. One that has started may finish on a node that is drained.
@@ -121,7 +122,8 @@ func (g gate) stopEarlierHooks() {
 func (g gate) awaitEarlierHook() bool {
 	for _, t := range g.hooks {
 		if tasklife.Wanted(t) || g.mayStillRun(t) {
-			g.wait(order.Waiting + "an earlier pre-start step to end (task " + t.ID + `); "service update --force" stops it`)
+			g.wait(reasons.Update{Task: t.ID},
+				order.Waiting+"an earlier pre-start step to end (task "+t.ID+`); "service update --force" stops it`)
 			return true
 		}
 	}

@@ -2,7 +2,6 @@ package services
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -11,13 +10,15 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 const (
 	// stopTimeout is how long a new task waits for its predecessor after that one's grace period, in case its engine hangs.
 	stopTimeout = time.Minute
-	// stopPoll is the time after which a task that writes data says that it waits for its predecessor.
+	// stopPoll is the time after which a task that writes data says that it waits for its predecessor, and one that
+	// wakes stops waiting if it can.
 	stopPoll = 2 * time.Second
 	// preparePoll is how often a task that runs once is checked until it is prepared. The loop ignores that event (stage).
 	preparePoll = 100 * time.Millisecond
@@ -30,8 +31,25 @@ type launcher struct {
 	restarts *restarts
 }
 
+// versionFor returns the version of the next task of a slot. A slot that a paused update has not reached keeps its own.
+func (l *launcher) versionFor(s *slot) uint64 {
+	if !l.keepsOld() {
+		return l.service.SpecVersion
+	}
+	last := l.restarts.lastAttempt(s)
+	for _, t := range s.tasks { // a successor may have failed beside it
+		if tasklife.Wanted(t) || tasklife.In(t, tasklife.Stranded) {
+			last = t
+		}
+	}
+	if last == nil || s.node != "" && !l.allows(last.SpecVersion, l.nodes[s.node]) {
+		return l.service.SpecVersion
+	}
+	return last.SpecVersion
+}
+
 func (l *launcher) newTask(s *slot) *store.Task {
-	t := &store.Task{SpecVersion: l.service.SpecVersion, Fenced: fence.Requested(l.service.Spec.Labels)}
+	t := &store.Task{SpecVersion: l.versionFor(s), Fenced: fence.Requested(l.service.Spec.Labels)}
 	t.ID = store.NewID()
 	t.ServiceID = l.service.ID
 	t.Slot, t.NodeID = s.number, s.node
@@ -127,6 +145,8 @@ func (l *launcher) startAt(s *slot, t *store.Task) time.Time {
 	switch old := l.stoppingTask(s.olderThan(t)); {
 	case old == nil:
 		return at
+	case l.mayOvertake(old): // clients are waiting, and it may ignore its signal
+		return latest(at, latest(t.CreatedAt, old.UpdatedAt).Add(stopPoll))
 	case len(volumes.Exclusive(&l.service.Spec)) > 0:
 		return latest(at, l.now.Add(stopPoll))
 	default:
@@ -152,10 +172,10 @@ func (l *launcher) gracePeriod(t *store.Task) time.Duration {
 	return 0
 }
 
-// explainWait names the predecessor in the status of a task that writes data. The node replaces the status when it starts the task.
+// explainWait names the predecessor in the status of a task that writes data or wakes. The node replaces the status at the start.
 func (l *launcher) explainWait(s *slot, t *store.Task, d *decision) {
 	old := l.stoppingTask(s.olderThan(t))
-	if old == nil || tasklife.Problem(t.Status) != "" || len(volumes.Writable(l.template)) == 0 {
+	if old == nil || tasklife.Problem(t) != "" || l.mayOvertake(old) || len(volumes.Writable(l.template)) == 0 && !FellAsleep(old) {
 		return
 	}
 	if t.Status.State != swarm.TaskStateReady || l.now.Sub(old.UpdatedAt) < stopPoll {
@@ -163,7 +183,7 @@ func (l *launcher) explainWait(s *slot, t *store.Task, d *decision) {
 		return
 	}
 	next := *t
-	next.Status.Err = tasklife.WaitingFor + old.ID + " to stop on node " + l.nodes[old.NodeID].Hostname()
+	next.Explain(reasons.AwaitsStop, tasklife.WaitingFor+old.ID+" to stop on node "+l.nodes[old.NodeID].Hostname())
 	d.update(&next)
 }
 
@@ -177,8 +197,8 @@ func (l *launcher) endedBeforeStart(s *slot, t *store.Task) bool {
 // toldToStart returns a prepared task with the desired state in which it does its work.
 func toldToStart(t *store.Task, state swarm.TaskState) *store.Task {
 	next := withDesiredState(t, state)
-	if next.AheadOf = ""; tasklife.Placed(t) && strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume) {
-		next.Status.Err = ""
+	if next.AheadOf = ""; tasklife.Placed(t) && t.Why().Has(reasons.AwaitsVolume) {
+		next.Explain(0, "")
 	}
 	return next
 }

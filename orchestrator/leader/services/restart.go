@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -16,12 +17,16 @@ import (
 // defaultDelay is the restart delay of a policy without one.
 const defaultDelay = 5 * time.Second
 
+// In a Compose project, the delay doubles from firstDelay up to defaultDelay. As in the engine, it starts over after a run of steadyRun.
+const firstDelay, steadyRun = 100 * time.Millisecond, 10 * time.Second
+
 // policy is a restart policy with defaults filled in.
 type policy struct {
 	condition   swarm.RestartPolicyCondition
 	delay       time.Duration
 	maxAttempts uint64 // zero means no limit
 	window      time.Duration
+	grows       bool
 }
 
 func policyOf(c *cycle) policy {
@@ -30,6 +35,7 @@ func policyOf(c *cycle) policy {
 		condition: cmp.Or(p.Condition, swarm.RestartPolicyConditionAny), delay: *cmp.Or(p.Delay, new(defaultDelay)),
 		maxAttempts: *cmp.Or(p.MaxAttempts, new(uint64)), window: *cmp.Or(p.Window, new(time.Duration)),
 	}
+	out.grows = p.Delay == nil && label.InProject(c.template.ContainerSpec)
 	if c.runsOnce() {
 		out.condition = order.RestartCondition(&c.service.Spec, out.condition)
 	}
@@ -50,7 +56,7 @@ type restarts struct {
 // one.
 func (r *restarts) finished(s *slot) bool {
 	last := r.lastAttempt(s)
-	return len(s.wanted) == 0 && last != nil && r.isCurrent(last) && !r.mayRestart(last)
+	return len(s.wanted) == 0 && last != nil && (r.isCurrent(last) || r.keepsOld()) && !r.mayRestart(last)
 }
 
 // lastAttempt returns the task to which the restart policy applies, or nil if the slot had none. That is the newest one, unless its update
@@ -108,7 +114,12 @@ func recentRestarts(t *store.Task, window time.Duration) int {
 // last ended by itself.
 func (r *restarts) inheritCount(t, last *store.Task) {
 	p := r.policy
-	if p.maxAttempts == 0 || !r.isCurrent(last) {
+	loops := p.grows && endedByItself(last) && last.UpdatedAt.Sub(last.CreatedAt) < steadyRun
+	continues := r.isCurrent(last)
+	if r.keepsOld() {
+		continues = t.SpecVersion == last.SpecVersion
+	}
+	if p.maxAttempts == 0 && !loops || !continues {
 		return
 	}
 	t.Restarts, t.RestartedAt = last.Restarts, last.RestartedAt
@@ -116,7 +127,7 @@ func (r *restarts) inheritCount(t, last *store.Task) {
 		return
 	}
 	t.Restarts++
-	if p.window > 0 {
+	if p.window > 0 && p.maxAttempts > 0 {
 		old := slices.DeleteFunc(slices.Clone(last.RestartedAt), func(at time.Time) bool { return r.now.Sub(at) > p.window })
 		t.RestartedAt = append(old, r.now)
 	}
@@ -127,6 +138,9 @@ func (r *restarts) inheritCount(t, last *store.Task) {
 func (r *restarts) delay(t, last *store.Task) time.Duration {
 	if !endedByItself(last) || r.isCurrent(t) && !r.isCurrent(last) {
 		return 0
+	}
+	if r.policy.grows {
+		return min(firstDelay<<min(max(t.Restarts, 1)-1, 10), defaultDelay)
 	}
 	return r.policy.delay
 }

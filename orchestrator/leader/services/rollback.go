@@ -8,6 +8,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images/registries"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // tooManyFailures reports whether more of the new tasks failed than the service tolerates.
@@ -25,27 +26,28 @@ const RolledBack = "update rolled back "
 // handleFailure pauses the update or rolls it back.
 func (w statusWriter) handleFailure(failed *store.Task, action swarm.FailureAction) {
 	reason := "due to failure or early termination of task " + failed.ID
-	if why := tasklife.Problem(failed.Status); why != "" {
+	if why := tasklife.Problem(failed); why != "" {
 		reason += ": " + why
 	}
-	w.stopUpdate(reason, action)
+	w.stopUpdate(reasons.Update{Task: failed.ID}, reason, action)
 }
 
-func (w statusWriter) stopUpdate(reason string, action swarm.FailureAction) {
+func (w statusWriter) stopUpdate(why reasons.Update, reason string, action swarm.FailureAction) {
 	if w.current().State == swarm.UpdateStateRollbackStarted {
-		w.set(swarm.UpdateStateRollbackPaused, "rollback paused "+reason, nil)
+		w.set(swarm.UpdateStateRollbackPaused, why, "rollback paused "+reason, nil)
 		return
 	}
 	if action != swarm.UpdateFailureActionRollback || w.service.PreviousSpec == nil {
-		w.set(swarm.UpdateStatePaused, "update paused "+reason, nil)
+		w.set(swarm.UpdateStatePaused, why, "update paused "+reason, nil)
 		return
 	}
-	w.rollback(RolledBack + reason)
+	why.RolledBack = true
+	w.rollback(why, RolledBack+reason)
 }
 
 // rollback restores the previous spec. Its template is still stored, so tasks that already
 // run it are left alone.
-func (w statusWriter) rollback(message string) {
+func (w statusWriter) rollback(why reasons.Update, message string) {
 	next := *w.service
 	next.Spec, next.PreviousSpec = *w.service.PreviousSpec, nil
 	newest := uint64(0)
@@ -66,7 +68,7 @@ func (w statusWriter) rollback(message string) {
 		}
 	}
 	w.d.service = &next
-	w.set(swarm.UpdateStateRollbackStarted, message, func(s *swarm.UpdateStatus) {
+	w.set(swarm.UpdateStateRollbackStarted, why, message, func(s *swarm.UpdateStatus) {
 		s.StartedAt, s.CompletedAt = &w.now, nil
 	})
 }

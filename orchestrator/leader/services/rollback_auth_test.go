@@ -6,6 +6,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 func TestRollbackKeepsCredentialsWithTheirRegistry(t *testing.T) {
@@ -18,7 +19,7 @@ func TestRollbackKeepsCredentialsWithTheirRegistry(t *testing.T) {
 		c.service = &store.Service{SpecVersion: 2}
 		c.service.PreviousSpec, c.service.UpdateStatus = &swarm.ServiceSpec{TaskTemplate: template(previous)}, &swarm.UpdateStatus{}
 		c.specs = []*store.Spec{{Number: 2, Template: template("a.test/app:2"), RegistryAuth: "login"}}
-		if (statusWriter{&c, &d}).rollback(""); d.spec.RegistryAuth != want {
+		if (statusWriter{&c, &d}).rollback(reasons.Update{}, ""); d.spec.RegistryAuth != want {
 			t.Errorf("%s gets %q, want %q", previous, d.spec.RegistryAuth, want)
 		}
 	}

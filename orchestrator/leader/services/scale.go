@@ -7,9 +7,11 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
@@ -18,13 +20,7 @@ import (
 // slots that remain.
 func (r *reconciler) reconcileReplicated(slots []*slot, d *decision) []*slot {
 	want := Tasks(r.service.Spec.Mode, 0)
-	kept := make([]*slot, 0, len(slots))
-	for _, s := range slots {
-		if len(s.wanted) > 0 || s.inUse || r.restarts.finished(s) {
-			kept = append(kept, s)
-		}
-	}
-	kept, surplus := r.scaleDown(kept, want)
+	kept, surplus := r.scaleDown(r.occupied(slots), want)
 	for _, s := range surplus {
 		d.remove(s.tasks)
 	}
@@ -35,6 +31,54 @@ func (r *reconciler) reconcileReplicated(slots []*slot, d *decision) []*slot {
 		r.fillSlots(slots, kept, missing, d)
 	}
 	return kept
+}
+
+// occupied returns the slots that count as replicas.
+func (r *reconciler) occupied(slots []*slot) []*slot {
+	return slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return len(s.wanted) == 0 && !s.inUse && !r.restarts.finished(s) })
+}
+
+// Shrink removes the surplus tasks of a service that needs fewer for its load. It spares the busy ones, unless that leaves all replicas
+// on one node. The tasks get label.Scale, so that their nodes wait for their clients.
+func Shrink(tx *store.Tx, s *store.Service, busy []string) {
+	r := reconcilerOf(tx.View, s)
+	if r == nil {
+		return
+	}
+	slots, want := r.occupied(r.slots()), Tasks(s.Spec.Mode, 0)
+	kept, surplus := r.scaleDown(slots, want)
+	for _, s := range slots {
+		if s.running && slices.Contains(busy, s.wanted[0].ID) {
+			s.busy = 1
+		}
+	}
+	if left, idle := r.scaleDown(slots, want); spread(left) || !spread(kept) {
+		surplus = idle
+	}
+	for _, of := range surplus[:min(len(surplus), control.MaxBatch)] { // the loop removes the rest
+		for _, t := range of.tasks {
+			next := withDesiredState(t, swarm.TaskStateRemove)
+			next.Labels = map[string]string{label.Scale: s.Spec.Labels[label.Scale]}
+			maps.Copy(next.Labels, t.Labels)
+			tx.Update(next)
+		}
+	}
+}
+
+// endWaits takes the label of Shrink away. Nodes do not learn otherwise that the service of such a task was removed.
+func (d *decision) endWaits(tasks []*store.Task) {
+	for _, t := range tasks {
+		if t.Labels[label.Scale] != "" && !d.full() {
+			next := *t
+			next.Labels = maps.Clone(t.Labels)
+			delete(next.Labels, label.Scale)
+			d.update(&next)
+		}
+	}
+}
+
+func spread(slots []*slot) bool {
+	return slices.ContainsFunc(slots, func(s *slot) bool { return s.nodeID() != slots[0].nodeID() })
 }
 
 // slotsToFill returns how many further slots to fill now. The quota of the service, the
@@ -126,7 +170,7 @@ func byNumber(a, b *slot) int { return cmp.Compare(a.number, b.number) }
 
 // split divides slots into those to keep and those that a scale-down removes. It removes
 // slots that do not run first, and then, one by one, the highest slot number on the node
-// that runs the most slots.
+// that runs the most slots. Busy slots come last.
 func split(slots []*slot, want int) (kept, surplus []*slot) {
 	if len(slots) <= want {
 		return slots, nil
@@ -144,7 +188,7 @@ func split(slots []*slot, want int) (kept, surplus []*slot) {
 		}
 	}
 	slices.SortStableFunc(order, func(a, b *slot) int {
-		return cmp.Or(cmp.Compare(load[b], load[a]), cmp.Compare(b.number, a.number))
+		return cmp.Or(a.busy-b.busy, cmp.Compare(load[b], load[a]), cmp.Compare(b.number, a.number))
 	})
 	surplus = order[:len(order)-want]
 	for _, s := range surplus {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -39,6 +40,11 @@ func (j *jobRuns) runSchedule(slots []*slot, d *decision) bool {
 	if due.IsZero() {
 		return false
 	}
+	if j.awaitsFirstRun() || j.succeeded(slots, state.Since) {
+		state.Fruitless, state.FruitlessSince = 0, time.Time{}
+	} else {
+		state.Fruitless, state.FruitlessSince = state.Fruitless+1, cmp.Or(state.FruitlessSince, state.Since)
+	}
 	state.Since = due
 	next := *j.service
 	next.Schedule = &state
@@ -57,6 +63,16 @@ func (j *jobRuns) runSchedule(slots []*slot, d *decision) bool {
 	}
 	next.JobStatus = &status
 	return true
+}
+
+// succeeded reports whether the current run has succeeded, or a task of an overlapping one has since some time.
+func (j *jobRuns) succeeded(slots []*slot, since time.Time) bool {
+	earlier := func(t *store.Task) bool {
+		return !j.isCurrent(t) && t.Status.State == swarm.TaskStateComplete && t.UpdatedAt.After(since)
+	}
+	failed := func(s *slot) bool { return !j.completed(s) && j.reconciler.restarts.finished(s) }
+	return Tasks(j.service.Spec.Mode, 1) == 0 || slices.ContainsFunc(j.tasks, earlier) ||
+		!j.runInProgress(slots) && slices.ContainsFunc(slots, j.completed) && !slices.ContainsFunc(slots, failed)
 }
 
 // tooManyRunning reports whether overlapping runs have accumulated too many tasks. Without

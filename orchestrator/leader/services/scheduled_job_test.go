@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/cron"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // schedule creates a job that is due every minute. The clock of a testCluster starts at
@@ -143,6 +144,26 @@ func TestMissedRuns(t *testing.T) {
 				cl.advance(time.Hour)
 				cl.expect(int(want.tasks)+1, "in total", all)
 			})
+		})
+	}
+}
+
+func TestPeriodsWithoutSuccessAreCounted(t *testing.T) {
+	for _, concurrency := range []string{"forbid", "allow", "replace"} {
+		runCluster(t, func(cl *testCluster) {
+			cl.nodes(1)
+			cl.jobsHang = true
+			cl.schedule(replicatedJob(1, 1), map[string]string{label.ScheduleConcurrency: concurrency})
+			cl.advanceInSteps(210*time.Second, time.Second)
+			for _, want := range []uint64{3, 0} {
+				cl.advanceInSteps(time.Minute, time.Second)
+				if got := cl.service().Schedule.Fruitless; got != want {
+					t.Errorf("%s: %d periods, want %d", concurrency, got, want)
+				}
+				for _, task := range cl.tasks(tasklife.Wanted) {
+					cl.endTask(task, swarm.TaskStateComplete)
+				}
+			}
 		})
 	}
 }

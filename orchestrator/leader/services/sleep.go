@@ -1,18 +1,19 @@
 package services
 
 import (
+	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
 // Package sleep decides when a service sleeps and wakes. The service and its tasks then change in one transaction. So a late decision
@@ -46,11 +47,11 @@ func reconcilerOf(v *store.View, s *store.Service) *reconciler {
 }
 
 // RestsAt returns when all replicas of a service will have run for the time idle, and no client waits for a deploy any more. It returns
-// zero while anything else happens to the service, or if its tasks might not come back as they are.
-func RestsAt(v *store.View, s *store.Service, idle time.Duration) (at time.Time) {
+// zero and the reason while anything else happens to the service, or if its tasks might not come back as they are.
+func RestsAt(v *store.View, s *store.Service, idle time.Duration) (at time.Time, _ reasons.Awake) {
 	r, status := reconcilerOf(v, s), s.UpdateStatus
 	if r == nil || s.Hold != nil || v.Deploying(s.Stack()) || status == nil && s.PreviousSpec != nil || status != nil && status.CompletedAt == nil {
-		return time.Time{}
+		return time.Time{}, reasons.Awake{Hindrance: reasons.Deploying}
 	}
 	watched, replicas := updateConfig(s, swarm.UpdateStateUpdating).Monitor+verifyTime, 0
 	if status != nil {
@@ -60,17 +61,20 @@ func RestsAt(v *store.View, s *store.Service, idle time.Duration) (at time.Time)
 		if !tasklife.Wanted(t) && !r.mayStillRun(t) {
 			continue
 		}
-		if !r.steady(t) || strings.HasPrefix(t.Status.Err, unmounted.StaysAwake) {
-			return time.Time{}
+		if t.Why().Has(reasons.StaysAwake) {
+			return time.Time{}, reasons.Awake{Hindrance: reasons.HasData, Detail: "an anonymous volume"}
+		}
+		if !r.steady(t) {
+			return time.Time{}, reasons.Awake{Hindrance: reasons.Unsteady}
 		}
 		if at, replicas = latest(at, t.UpdatedAt.Add(idle)), replicas+1; !t.Dormant {
 			at = latest(at, t.UpdatedAt.Add(watched))
 		}
 	}
 	if replicas != Tasks(s.Spec.Mode, 0) {
-		return time.Time{}
+		return time.Time{}, reasons.Awake{Hindrance: reasons.Unsteady}
 	}
-	return at
+	return at, reasons.Awake{}
 }
 
 // steady reports whether a task runs the current version undisturbed, on a node that would take its successor.
@@ -159,3 +163,15 @@ func (u *updater) awaitsWake(s *slot, r rollout, d *decision) bool {
 	d.wake(end)
 	return true
 }
+
+// mayOvertake reports whether the task of a wake may start while the one that fell asleep has yet to stop. It must need nothing of it.
+func (l *launcher) mayOvertake(old *store.Task) bool {
+	spec := &l.service.Spec
+	c := cmp.Or(spec.TaskTemplate.ContainerSpec, &swarm.ContainerSpec{})
+	devices := len(old.GenericResources) > 0 || c.Labels[label.Devices] != "" || c.Labels[label.Privileged] != ""
+	return FellAsleep(old) && old.SpecVersion == l.service.SpecVersion && Exclusive(spec) == "" && !l.stableIP() && !devices &&
+		len(volumes.Writable(&spec.TaskTemplate)) == 0 && c.Labels[label.ContainerName] == ""
+}
+
+// FellAsleep reports whether a task was stopped because nobody used its service.
+func FellAsleep(t *store.Task) bool { return t.Slept && t.Labels[label.Stopped] == "" }

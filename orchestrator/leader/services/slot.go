@@ -35,6 +35,8 @@ type slot struct {
 	stranded bool
 	// inUse is set if the slot has or just had such a task. It keeps its number, on which the names of its volumes may depend.
 	inUse bool
+	// busy is 1 if Shrink knows that its task has clients, and otherwise 0.
+	busy int
 }
 
 // slots groups the tasks by slot number and node. All slots share three allocations,

@@ -10,7 +10,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // During an update, a slot is in one of these states:
@@ -25,7 +24,8 @@ import (
 //	running      none      updating  wait for the update delay
 //	running      none      updated   none, the delay has passed
 //
-// Restarts and scale-ups create tasks of the new version, too. Such slots are updated.
+// Restarts and scale-ups create tasks of the new version, too. Such slots are updated. That does not hold for restarts while
+// the update is paused; see versionFor.
 
 // rollout is the progress of a rolling update.
 type rollout struct {
@@ -70,7 +70,7 @@ func (u *updater) reconcileUpdate(slots []*slot, d *decision) {
 	switch r := u.surveySlots(slots, status, d); {
 	case r.tooManyFailures():
 		u.status.handleFailure(r.failed[0], r.config.FailureAction)
-	case u.verdict.Blind, len(r.outdated) > 0 && u.heldByVerdict():
+	case u.mayBeBroken(), len(r.outdated) > 0 && u.heldByVerdict():
 	case len(r.outdated) > 0:
 		u.updateMore(r, d)
 	case r.waiting, r.updating > 0, !u.completeWithout(len(r.unplaced), slots):
@@ -118,7 +118,7 @@ func (u *updater) surveySlots(slots []*slot, status *swarm.UpdateStatus, d *deci
 		r.started = *status.StartedAt
 	}
 	for _, s := range slots {
-		failed := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return u.partOf(t, r) && tasklife.Failed(t) })
+		failed := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return u.partOf(t, r) && failsUpdate(t, r.config) })
 		if failed >= 0 {
 			r.failed = append(r.failed, s.tasks[failed])
 		}

@@ -369,3 +369,30 @@ func TestUpdateBeginsOnTheNodeWithTheImage(t *testing.T) {
 		})
 	}
 }
+
+func TestPausedUpdateSpreadsNoFurther(t *testing.T) {
+	for order, old := range map[swarm.UpdateOrder]int{"stop-first": 3, "start-first": 4} {
+		runCluster(t, func(cl *testCluster) {
+			cl.nodes(3)
+			cl.createService(replicas(4), withUpdateConfig(swarm.UpdateConfig{Parallelism: 1, Order: order}))
+			cl.advance(time.Second)
+			cl.failingVersion = 2
+			cl.update(forceUpdate)
+			cl.advance(10 * time.Second)
+			for _, task := range cl.tasks(atVersion(1)) {
+				cl.endTask(task, swarm.TaskStateFailed)
+			}
+			for _, change := range []func(*store.Node){
+				func(n *store.Node) { n.Spec.Availability = swarm.NodeAvailabilityDrain },
+				func(n *store.Node) { n.Status.State = swarm.NodeStateDown },
+			} {
+				cl.advance(20 * time.Second)
+				node := cl.tasks(atVersion(1))[0].NodeID
+				cl.node(node, change)
+				cl.advance(20 * time.Second)
+				cl.expect(old, "old, and elsewhere", func(t *store.Task) bool { return atVersion(1)(t) && t.NodeID != node })
+			}
+			cl.expectUpdate(swarm.UpdateStatePaused)
+		})
+	}
+}

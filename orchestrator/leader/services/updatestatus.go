@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // defaultMonitor is how long an update monitors a new task if the service does not say.
@@ -30,8 +31,11 @@ func (w statusWriter) current() *swarm.UpdateStatus {
 	return cmp.Or(w.d.service, w.service).UpdateStatus
 }
 
+// why returns the reason for the current status.
+func (w statusWriter) why() reasons.Update { return cmp.Or(w.d.service, w.service).Why() }
+
 // set adds a new update status to the changes in d.
-func (w statusWriter) set(state swarm.UpdateState, message string, change func(*swarm.UpdateStatus)) {
+func (w statusWriter) set(state swarm.UpdateState, why reasons.Update, message string, change func(*swarm.UpdateStatus)) {
 	if w.d.service == nil {
 		w.d.service = new(*w.service)
 	}
@@ -40,17 +44,17 @@ func (w statusWriter) set(state swarm.UpdateState, message string, change func(*
 	if change != nil {
 		change(&status)
 	}
-	w.d.service.UpdateStatus = &status
+	w.d.service.SetUpdate(why, status)
 	w.d.service.UpdateVersion = w.d.service.SpecVersion
 }
 
 func (w statusWriter) startUpdate() {
 	start := func(s *swarm.UpdateStatus) { s.StartedAt, s.CompletedAt = &w.now, nil }
 	if s := w.service.UpdateStatus; s != nil && s.State == swarm.UpdateStateRollbackStarted {
-		w.set(s.State, s.Message, start) // the user asked for a rollback
+		w.set(s.State, w.why(), s.Message, start) // the user asked for a rollback
 		return
 	}
-	w.set(swarm.UpdateStateUpdating, "update in progress"+w.orderNote(), start)
+	w.set(swarm.UpdateStateUpdating, reasons.Update{}, "update in progress"+w.orderNote(), start)
 }
 
 func inProgress(s swarm.UpdateState) bool {

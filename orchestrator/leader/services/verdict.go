@@ -10,7 +10,10 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // verdictPoll is how often the updater looks at the verdict if nothing else happens.
@@ -34,6 +37,11 @@ type Verdict struct {
 	// Wait is set while the new version is suspect, and Blind while a new leader has no figures. Both last for a limited time.
 	Wait, Blind bool
 	TooFew      bool
+	// Failing is set, for a limited time, while the new version fails most requests and the old one did not. Broken is set once that has
+	// lasted too long for a slow start.
+	Failing, Broken bool
+	// Untested is set while the service has requests, and the new version has had too few of them.
+	Untested bool
 }
 
 // Judged reports whether a service is in an update that its responses decide on.
@@ -43,19 +51,41 @@ func Judged(s *store.Service) bool {
 		s.OnErrors() != label.ErrorsOff && elastic.Proxied(labels)
 }
 
-// Warning returns the figures of an update that goes on or has completed although it fails more requests, or "".
-func Warning(u swarm.UpdateStatus) string {
-	if u.State != swarm.UpdateStateUpdating && u.State != swarm.UpdateStateCompleted {
-		return ""
+// onBroken returns what a broken version leads to, as a value of label.UpdateErrors.
+func (c *cycle) onBroken() string {
+	action := updateConfig(c.service, swarm.UpdateStateUpdating).FailureAction
+	if action == swarm.UpdateFailureActionContinue {
+		action = label.ErrorsWarn
 	}
-	_, figures, _ := strings.Cut(strings.TrimSuffix(u.Message, noRoom), warningMark)
-	return figures
+	return cmp.Or(c.service.Spec.Labels[label.UpdateErrors], string(action))
+}
+
+// mayBeBroken reports whether the update has to wait until that is known.
+func (c *cycle) mayBeBroken() bool {
+	return c.verdict.Blind || (c.verdict.Failing || c.verdict.Broken) && c.onBroken() != label.ErrorsWarn
 }
 
 // heldByVerdict reports whether old tasks must stay. A verdict that can only warn delays nothing.
 func (c *cycle) heldByVerdict() bool {
-	v := c.verdict
-	return (v.Failed || v.Wait || v.Blind) && c.service.OnErrors() != label.ErrorsWarn
+	return c.mayBeBroken() || (c.verdict.Failed || c.verdict.Wait) && c.service.OnErrors() != label.ErrorsWarn
+}
+
+// keepsLastOld reports whether the next task to be replaced is the last old one, and stays until the new ones have had enough requests.
+func (h *handovers) keepsLastOld() bool {
+	if !h.verdict.Untested || h.onBroken() == label.ErrorsWarn {
+		return false
+	}
+	old, firstNew := -h.stopped, time.Time{}
+	for _, t := range h.tasks {
+		switch {
+		case !tasklife.Wanted(t) || t.Status.State != swarm.TaskStateRunning:
+		case h.isCurrent(t):
+			firstNew = control.Earlier(firstNew, t.UpdatedAt)
+		default:
+			old++
+		}
+	}
+	return old == 1 && firstNew.Add(updateConfig(h.service, swarm.UpdateStateUpdating).Monitor).After(h.now)
 }
 
 // followVerdict acts on the verdict, and reports whether that has stopped the update.
@@ -63,13 +93,17 @@ func (u *updater) followVerdict(slots []*slot, d *decision) bool {
 	if Judged(u.service) {
 		d.wake(u.now.Add(verdictPoll))
 	}
-	if !u.verdict.Failed {
+	action := u.service.OnErrors()
+	if u.verdict.Broken {
+		action = u.onBroken()
+	} else if !u.verdict.Failed || action == label.ErrorsWarn && u.mayBeBroken() {
 		return false
 	}
-	if u.service.OnErrors() == label.ErrorsWarn {
-		if status := u.status.current(); Warning(*status) == "" { // stored at once, for the problem and for the next leader
+	if action == label.ErrorsWarn {
+		if status, why := u.status.current(), u.status.why(); why.Warning == "" { // stored at once, for the problem and for the next leader
 			start := strings.TrimSuffix(status.Message, noRoom)
-			u.status.set(status.State, start+warningMark+u.verdict.Worse+status.Message[len(start):], nil)
+			why.Warning = u.verdict.Worse
+			u.status.set(status.State, why, start+warningMark+u.verdict.Worse+status.Message[len(start):], nil)
 		}
 		return false
 	}
@@ -79,16 +113,16 @@ func (u *updater) followVerdict(slots []*slot, d *decision) bool {
 			d.update(withDesiredState(s.wanted[i], swarm.TaskStateShutdown))
 		}
 	}
-	u.status.stopUpdate(FailedRequests+u.verdict.Worse, swarm.FailureAction(u.service.OnErrors()))
+	u.status.stopUpdate(reasons.Update{FailedRequests: true}, FailedRequests+u.verdict.Worse, swarm.FailureAction(action))
 	return true
 }
 
 // verdictNote returns the end of the message of a completed update.
-func (w statusWriter) verdictNote() string {
-	switch figures := cmp.Or(w.verdict.Worse, Warning(*w.current())); {
-	case figures != "":
-		return warningMark + figures
-	case w.verdict.TooFew:
+func verdictNote(why reasons.Update) string {
+	switch {
+	case why.Warning != "":
+		return warningMark + why.Warning
+	case why.TooFew:
 		return TooFewRequests
 	}
 	return ""

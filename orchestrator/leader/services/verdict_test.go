@@ -13,6 +13,7 @@ import (
 // Each verdict arrives when the first of three new tasks is told to start.
 func TestVerdict(t *testing.T) {
 	bad := Verdict{Failed: true, Worse: "9 of 20"}
+	broken := Verdict{Broken: true, Worse: "9 of 20"}
 	const undone = "rollback completed: update rolled back due to failed requests: 9 of 20"
 	for name, c := range map[string]struct {
 		action         swarm.FailureAction
@@ -24,6 +25,11 @@ func TestVerdict(t *testing.T) {
 		"label rolls back": {action: "continue", label: "rollback", verdict: bad, stops: true, message: undone},
 		"pauses":           {label: "pause", verdict: bad, stops: true, message: "update paused due to failed requests: 9 of 20"},
 		"warns":            {verdict: bad, message: "update completed; warning: 9 of 20"},
+		"broken":           {verdict: broken, stops: true, message: "update paused due to failed requests: 9 of 20"},
+		"broken, undone":   {action: "rollback", verdict: broken, stops: true, message: undone},
+		"broken, goes on":  {action: "continue", verdict: broken, message: "update completed; warning: 9 of 20"},
+		"broken, warns":    {label: "warn", verdict: broken, message: "update completed; warning: 9 of 20"},
+		"failing":          {verdict: Verdict{Failing: true}, stops: true, message: "update in progress"},
 		"uncertain":        {action: "rollback", verdict: Verdict{Worse: "9 of 20"}, message: "update completed; warning: 9 of 20"},
 		"off":              {action: "rollback", label: "off", verdict: bad, message: "update completed"},
 		"not proxied":      {action: "rollback", unseen: true, verdict: bad, message: "update completed"},
@@ -56,12 +62,30 @@ func TestVerdict(t *testing.T) {
 					if c.stops {
 						cl.expect(spared, "untouched", func(t *store.Task) bool { return running(t) && t.CreatedAt.Before(began) })
 					}
-					if cl.verdict.Store(nil); !c.verdict.Failed {
+					if cl.verdict.Store(nil); !c.verdict.Failed && !c.verdict.Broken {
 						cl.advance(10 * time.Second)
 						cl.expectUpdate(swarm.UpdateStateCompleted)
 					}
 				})
 			})
 		}
+	}
+}
+
+func TestLastOldTaskAwaitsRequests(t *testing.T) {
+	for _, config := range []swarm.UpdateConfig{{Parallelism: 1}, {Order: "start-first"}} {
+		runCluster(t, func(cl *testCluster) {
+			cl.nodes(3)
+			cl.createService(replicas(3), func(s *swarm.ServiceSpec) {
+				config.Monitor, s.UpdateConfig, s.Labels = time.Minute, &config, map[string]string{label.Protocol: "80/http"}
+			})
+			cl.advance(time.Second)
+			cl.verdict.Store(&Verdict{Untested: true})
+			cl.update(forceUpdate)
+			for _, old := range []int{1, 0} {
+				cl.advance(40 * time.Second)
+				cl.expect(old, "old", func(t *store.Task) bool { return running(t) && t.SpecVersion == 1 })
+			}
+		})
 	}
 }

@@ -158,10 +158,10 @@ func (x *data) bars(t *store.Task, d *decision) bool {
 	if tasklife.Ended(t) {
 		return false // it only keeps its slot for the restart delay
 	}
-	why := volumes.Barred(x.view, t)
+	reason, why := volumes.Barred(x.view, t)
 	if why != "" && why != t.Status.Err && t.Status.State == swarm.TaskStateReady {
 		next := *t
-		next.Status.Err = why
+		next.Explain(reason, why)
 		d.update(&next)
 	}
 	return why != "" || volumes.Relocates(x.view.VolumeOp(t.AheadOf))

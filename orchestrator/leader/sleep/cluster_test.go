@@ -47,11 +47,13 @@ type cluster struct {
 	queries int
 	// answer returns the idle time that node n1 reports, which is negative for no answer. It may be nil.
 	answer func(demand.Query) time.Duration
+	// uses replaces the reports of n1, by the name of the service.
+	uses map[string]demand.Use
 }
 
 func run(t *testing.T, test func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{T: t}
+		c := &cluster{T: t, uses: map[string]demand.Use{}}
 		c.store, c.prop = storetest.New()
 		c.do(func(tx *store.Tx) {
 			cl := &store.Cluster{Level: store.Capability}
@@ -113,6 +115,11 @@ func (c *cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	for _, id := range q.Services {
 		report[id] = use
 	}
+	for name, own := range c.uses {
+		if s := c.service(name); s != nil && r.URL.Host == "n1" {
+			report[s.ID] = own
+		}
+	}
 	c.ok(json.NewEncoder(w).Encode(report))
 	return w.Result(), nil
 }
@@ -124,6 +131,12 @@ func (c *cluster) setAnswer(f func(demand.Query) time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.answer = f
+}
+
+func (c *cluster) setUse(name string, u demand.Use) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.uses[name] = u
 }
 
 func (c *cluster) ok(err error) {

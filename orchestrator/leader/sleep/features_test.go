@@ -1,7 +1,9 @@
 package sleep
 
 import (
+	"fmt"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -13,7 +15,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/leader/autoscale"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 )
@@ -143,6 +147,50 @@ func TestUncheckedRangesScaleNothing(t *testing.T) {
 			if c.advance(enough); elastic.Replicas(&c.service("db").Spec) != tc.want {
 				c.Errorf("%+v: got %d replicas", tc, elastic.Replicas(&c.service("db").Spec))
 			}
+		})
+	}
+}
+
+func TestShrinkSparesBusyTasks(t *testing.T) {
+	for _, tt := range []struct {
+		replicas  uint64
+		busy, end []int // slots
+	}{{1, []int{5}, []int{5}}, {2, []int{5, 6}, []int{5, 6}}, {2, nil, []int{1, 2}}, {2, []int{3, 6}, []int{1, 2}}} {
+		run(t, func(c *cluster) {
+			c.deploy("web", func(s *swarm.ServiceSpec) { *s.Mode.Replicated.Replicas = 6 }, label.Idle, "", label.Scale, "1..6")
+			c.runsAfter(2*time.Second, "web")
+			c.do(func(tx *store.Tx) {
+				for _, task := range tx.Tasks() { // slots 3 and 6 share a node
+					next := *task
+					next.NodeID = fmt.Sprint("n", task.Slot%3+1)
+					tx.Update(&next)
+				}
+			})
+			c.do(func(tx *store.Tx) {
+				s, busy := *tx.ServiceByName("web"), []string{}
+				for _, task := range tx.Tasks() {
+					if slices.Contains(tt.busy, task.Slot) {
+						busy = append(busy, task.ID)
+					}
+				}
+				s.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: &tt.replicas}
+				tx.Update(&s)
+				services.Shrink(tx, &s, busy)
+			})
+			c.store.View(func(v *store.View) {
+				for _, task := range v.Tasks() {
+					stays := slices.Contains(tt.end, task.Slot)
+					if tasklife.Wanted(task) != stays || (task.Labels[label.Scale] == "") != stays {
+						c.Errorf("%+v: slot %d is to be %s, with the labels %v", tt, task.Slot, task.DesiredState, task.Labels)
+					}
+				}
+			})
+			c.do(func(tx *store.Tx) { tx.Remove(tx.ServiceByName("web")) })
+			c.store.View(func(v *store.View) {
+				if slices.ContainsFunc(v.Tasks(), func(task *store.Task) bool { return task.Labels[label.Scale] != "" }) {
+					c.Error("a task of the removed service still waits for its clients")
+				}
+			})
 		})
 	}
 }

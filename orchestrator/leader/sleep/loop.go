@@ -1,6 +1,7 @@
 package sleep
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // grid is the interval to which the times of checks are rounded up, so that services share their queries.
@@ -36,6 +38,8 @@ type loop struct {
 	mu sync.Mutex
 	// until has the time before which a service does not sleep, because it was used.
 	until map[string]time.Time
+	// hindered has what the store says against the sleep of a service, and checked what has postponed it last.
+	hindered, checked map[string]reasons.Awake
 }
 
 // Reset implements control.Loop.
@@ -107,8 +111,11 @@ func (l *loop) survey() (due []*store.Service, causes map[string]string) {
 			switch s := v.Service(id); {
 			case s == nil, s.Sleep == nil && elastic.Sleeps(s).After == 0:
 				l.forget(id)
+			case s.Sleep == nil && needed[id] != "":
+				l.hinder(id, reasons.Awake{Hindrance: reasons.Needed, Detail: needed[id]})
 			case s.Sleep == nil:
-				if at := l.dueAt(v, s); !at.IsZero() && needed[id] == "" {
+				at, why := l.dueAt(v, s)
+				if l.hinder(id, why); !at.IsZero() {
 					if l.due[id] = at; !at.After(time.Now()) {
 						due = append(due, s)
 					}
@@ -143,22 +150,30 @@ func (l *loop) needed(v *store.View) map[string]string {
 	return causes
 }
 
-// dueAt returns from when a service may sleep if the nodes agree, or zero if something has to change first.
-func (l *loop) dueAt(v *store.View, s *store.Service) time.Time {
+// dueAt returns from when a service may sleep if the nodes agree, or zero and what has to change first.
+func (l *loop) dueAt(v *store.View, s *store.Service) (time.Time, reasons.Awake) {
 	idle := elastic.Sleeps(s).After
-	at := services.RestsAt(v, s, idle)
-	if at.IsZero() || v.Level() < store.LevelMarks || elastic.Sleepless(v, &s.Spec) != "" {
-		return time.Time{}
+	at, why := services.RestsAt(v, s, idle)
+	if unfit := elastic.Sleepless(v, &s.Spec); unfit != "" || v.Level() < store.LevelMarks {
+		return time.Time{}, reasons.Awake{Hindrance: reasons.Unfit, Detail: cmp.Or(unfit, "the level of the cluster is too low")}
+	}
+	if at.IsZero() {
+		return at, why
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.MaxFunc([]time.Time{at, l.until[s.ID], l.began.Add(max(idle, Lease))}, time.Time.Compare) // earlier leaders knew of other uses
+	watched := l.began.Add(max(idle, Lease)) // earlier leaders knew of other uses
+	if _, checked := l.checked[s.ID]; !checked && watched.After(at) {
+		l.checked[s.ID] = reasons.Awake{Hindrance: reasons.Unwatched}
+	}
+	return slices.MaxFunc([]time.Time{at, l.until[s.ID], watched}, time.Time.Compare), why
 }
 
 // postpone keeps a service awake for a time.
-func (l *loop) postpone(id string, d time.Duration) {
+func (l *loop) postpone(id string, d time.Duration, why reasons.Awake) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.checked[id] = why
 	if at := time.Now().Add(d); at.After(l.until[id]) {
 		l.until[id] = at
 	}
@@ -168,6 +183,8 @@ func (l *loop) forget(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.until, id)
+	delete(l.hindered, id)
+	delete(l.checked, id)
 	delete(l.labeled, id)
 }
 
@@ -175,7 +192,8 @@ func (l *loop) forget(id string) {
 func (l *loop) use(ctx context.Context, req request) error {
 	l.Store.View(func(v *store.View) {
 		if s := v.Service(req.Service); s != nil && elastic.Sleeps(s).After > 0 {
-			l.postpone(s.ID, max(elastic.Sleeps(s).After, req.Lease))
+			why := reasons.Awake{Hindrance: reasons.Used, Detail: req.Cause, At: time.Now()}
+			l.postpone(s.ID, max(elastic.Sleeps(s).After, req.Lease), why)
 		}
 	})
 	return l.wake(ctx, req.Service, req.Cause)

@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/demand"
 	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -64,11 +65,13 @@ func (s *Server) Register(r rpc.Router) {
 	r.Handle(pathRelay, rpc.Handler(func(ctx context.Context, req request) (struct{}, error) {
 		return struct{}{}, s.wake(ctx, req, false)
 	}), certs.RoleManager)
+	r.Handle(pathWhy, rpc.Handler(s.answerWhy), certs.RoleManager)
 }
 
 // Lead runs until ctx ends. p must be limited to the current term.
 func (s *Server) Lead(ctx context.Context, p store.Proposer) error {
 	l := &loop{Config: s.cfg, proposer: p, began: time.Now(), until: map[string]time.Time{}}
+	l.hindered, l.checked = map[string]reasons.Awake{}, map[string]reasons.Awake{}
 	s.term.Store(l)
 	defer s.term.Store(nil)
 	return control.Run(ctx, s.cfg.Store, s.cfg.Log.With("loop", "sleep"), l)

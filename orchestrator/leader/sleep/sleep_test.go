@@ -1,10 +1,12 @@
 package sleep
 
 import (
+	"net/netip"
 	"reflect"
 	"testing"
 	"time"
 
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/demand"
@@ -12,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/journal"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 func TestReplicasKeepTheirPlaces(t *testing.T) {
@@ -138,16 +141,77 @@ func TestShortIdleTimeSparesDeploysAndSessions(t *testing.T) {
 	})
 }
 
-func TestWakeWaitsForTheOldTask(t *testing.T) {
+func TestWakeWaitsForTheOldTaskOnlyIfItMust(t *testing.T) {
+	for name, change := range map[string]func(*swarm.ServiceSpec){
+		"": nil,
+		"data": func(s *swarm.ServiceSpec) {
+			s.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: "/srv", Target: "/data"}}
+		},
+		"a fence": func(s *swarm.ServiceSpec) { s.Labels[label.Fence] = "true" },
+	} {
+		run(t, func(c *cluster) {
+			c.stuck = true
+			c.deploy("db", change)
+			c.asleepAfter(enough, "db")
+			c.wake("db")
+			if name != "" {
+				c.advance(enough)
+				if waiting := c.expect("db", false, swarm.TaskStateReady); !waiting.Why().Has(reasons.AwaitsStop) {
+					c.Errorf("with %s, the task says %q, want that it waits for the old one", name, waiting.Status.Err)
+				}
+				c.stuck = false
+			}
+			c.runsAfter(2*time.Second, "db")
+		})
+	}
+}
+
+func (c *cluster) awakeFor(name string, want reasons.Hindrance) {
+	c.Helper()
+	c.runsAfter(2*enough, name)
+	index := c.service(name).Version.Index
+	c.runsAfter(2*enough, name)
+	s := c.service(name)
+	got := c.server.WhyAwake(c.Context(), []string{s.ID})[s.ID]
+	if got.Hindrance != want || got.String() == "" || s.Version.Index != index {
+		c.Errorf("%s is awake for %+v, and was written %d commits later; want %s and no write", name, got, s.Version.Index-index, want)
+	}
+}
+
+func TestWhyAwake(t *testing.T) {
+	client := netip.MustParseAddr("192.0.2.7")
+	for want, use := range map[reasons.Hindrance]demand.Use{
+		reasons.InUse:      {Connections: 1, Client: client},
+		reasons.Used:       {Idle: time.Second, Proxied: true},
+		reasons.Unwatched:  {Idle: time.Second},
+		reasons.Unmeasured: {Idle: time.Hour, Partial: true},
+		reasons.Deaf:       {Idle: time.Hour, Deaf: true},
+		reasons.HasData:    {Anonymous: "/data"},
+	} {
+		run(t, func(c *cluster) {
+			c.setUse("web", use)
+			c.deploy("web", nil)
+			c.awakeFor("web", want)
+		})
+	}
 	run(t, func(c *cluster) {
-		c.stuck = true
-		c.deploy("db", nil)
-		c.asleepAfter(enough, "db")
-		c.wake("db")
-		c.advance(enough)
-		c.expect("db", false, swarm.TaskStateReady)
-		c.stuck = false
-		c.runsAfter(2*time.Second, "db")
+		c.deploy("web", nil)
+		c.node("n2", func(n *store.Node) { n.Description.Engine.Plugins = nil })
+		c.awakeFor("web", reasons.Needed)
+	})
+}
+
+func TestWorkerSleepsOnlyWithThoseThatWakeIt(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.setUse("worker", demand.Use{Idle: time.Hour, Deaf: true})
+		c.setUse("web", demand.Use{Connections: 1})
+		c.deploy("worker", nil)
+		c.deploy("web", nil, label.After, "worker")
+		c.awakeFor("worker", reasons.Deaf)
+		c.setUse("web", demand.Use{Idle: time.Hour})
+		c.asleepAfter(2*enough, "worker")
+		c.deploy("api", nil, label.After, "worker", label.Idle, "")
+		c.awakeFor("worker", reasons.Deaf)
 	})
 }
 

@@ -8,7 +8,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/demand"
-	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -52,7 +51,7 @@ func (l *loop) putToSleep(ctx context.Context, due []*store.Service) error {
 }
 
 func (l *loop) isDue(v *store.View, s *store.Service) bool {
-	at := l.dueAt(v, s)
+	at, _ := l.dueAt(v, s)
 	return !at.IsZero() && !at.After(time.Now())
 }
 
@@ -61,7 +60,7 @@ func (l *loop) unused(ctx context.Context, all []*store.Service, sleeping bool) 
 	if len(all) == 0 {
 		return nil
 	}
-	q := demand.Query{Sleeping: sleeping}
+	q := demand.Query{Sleeping: sleeping, Review: true}
 	for _, s := range all {
 		q.Services = append(q.Services, s.ID)
 	}
@@ -69,14 +68,10 @@ func (l *loop) unused(ctx context.Context, all []*store.Service, sleeping bool) 
 		q.Revision = l.firstStep(q.Services)
 	}
 	reports, _ := demand.Ask(ctx, l.Nodes, l.nodesUp(), q)
-	silent := slices.ContainsFunc(l.nodesUp(), func(n *store.Node) bool { return reports[n.ID] == nil }) // or it has returned meanwhile
+	up := l.nodesUp() // one may have returned meanwhile
 	return slices.DeleteFunc(all, func(s *store.Service) bool {
-		use, known := demand.Total(reports, s.ID)
-		left := elastic.Sleeps(s).After - use.Idle
-		if silent || !known || use.Partial {
-			left = retry
-		}
-		l.postpone(s.ID, left)
+		left, why := l.judge(s, up, reports)
+		l.postpone(s.ID, left, why)
 		return left > 0
 	})
 }

@@ -190,6 +190,14 @@ func (s *Store) copy(ctx context.Context, c Container, opened func()) error {
 	if n := len(old); err != nil || n > 0 && old[n-1].final && old[n-1].ended == ended.UnixNano() {
 		return err
 	}
+	if _, spare := s.room(); spare < minCharge { // this log may have filled the disk, and keeps its room for as long as it is read
+		s.disk.Lock()
+		err = s.makeRoom(minCharge)
+		s.disk.Unlock()
+	}
+	if err != nil {
+		return err
+	}
 	w := writer{file: file{Origin: c.Origin, ended: ended.UnixNano()}, encoders: &s.encoders, save: func(f file, data []byte) error {
 		for ; len(old) > 0; old = old[1:] {
 			os.Remove(old[0].path)
@@ -204,16 +212,23 @@ func (s *Store) copy(ctx context.Context, c Container, opened func()) error {
 	return cmp.Or(err, w.flush(true))
 }
 
-func (s *Store) save(c Container, f file, data []byte) error {
-	s.disk.Lock()
-	defer s.disk.Unlock()
-	defer tick.Wake(s.changed)
-	size := max(int64(len(data)), minCharge)
+// makeRoom removes old logs until the disk can spare so many bytes. The caller holds s.disk.
+func (s *Store) makeRoom(size int64) error {
 	if _, spare := s.room(); spare < size {
 		s.trim(size)
 		if _, spare = s.room(); spare < size {
 			return errors.New("the disk is almost full")
 		}
+	}
+	return nil
+}
+
+func (s *Store) save(c Container, f file, data []byte) error {
+	s.disk.Lock()
+	defer s.disk.Unlock()
+	defer tick.Wake(s.changed)
+	if err := s.makeRoom(max(int64(len(data)), minCharge)); err != nil {
+		return err
 	}
 	dir := filepath.Join(s.dir, c.ServiceID)
 	err := os.MkdirAll(dir, 0o700)

@@ -15,9 +15,11 @@ type Feature struct {
 // Features that nodes list by name.
 var (
 	AllPlugins    = Feature{Plugin: "all-plugins"}       // the list of plugins includes the managed ones
+	Compose       = Feature{Plugin: "compose"}           // tasks of projects follow Compose's rules
 	LocalNetworks = Feature{Plugin: "local-networks"}    // networks that each node creates itself
 	NetworkPolicy = Feature{Plugin: "network-policy"}    // it also depends on the kernel
 	Routing       = Feature{Plugin: "routing"}           // floating addresses, fixed source addresses, multicast, tasks as routers
+	TimeLimits    = Feature{Plugin: "time-limits"}       // tasks of jobs are stopped after some time
 	Waking        = Feature{Plugin: "waking"}            // connections wait for a sleeping service, which needs eBPF
 	VolumeOps     = Feature{Plugin: "volume-operations"} // moves, backups and restores, which need access to the engine's files
 )

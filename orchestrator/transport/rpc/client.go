@@ -158,6 +158,15 @@ func (c *Client) Identify(ctx context.Context, addr string) (certs.Identity, err
 	return id, err
 }
 
+// IdentifyNode returns the identity of the manager or worker at addr. Its error wraps that of the network or of the handshake.
+func (c *Client) IdentifyNode(ctx context.Context, addr string) (certs.Identity, error) {
+	conn, id, err := c.DialBulk(ctx, addr)
+	if err == nil {
+		conn.Close()
+	}
+	return id, err
+}
+
 // DialRaft opens a raft connection to a manager and returns the manager's identity.
 func (c *Client) DialRaft(ctx context.Context, addr string) (net.Conn, certs.Identity, error) {
 	return c.dialRaw(ctx, addr, protoRaft)

@@ -9,7 +9,7 @@
 //	mesh-raft/1    a raw stream between the rafts of two managers
 //	mesh-tunnel/1  a connection that a node opens so that the manager can call it
 //	mesh-bulk/1    large transfers between any two nodes
-//	mesh-recall/1  the manager of a restored swarm tells a worker its address
+//	mesh-recall/1  a manager tells a worker its new address
 //
 // Workers accept only the last two.
 //

@@ -17,6 +17,8 @@ var (
 	ErrTryAnother = errors.New("try another manager")
 	// ErrNotSent means that the connection failed, so the manager has not received the request.
 	ErrNotSent = errors.New("not sent")
+	// ErrClone means that another machine is the node that the caller's certificate names.
+	ErrClone = errors.New("another machine is this node")
 )
 
 // errRemoved is certs.ErrBlocked with the error class that older callers know.
@@ -44,6 +46,7 @@ func classes() []class {
 		{"already-exists", http.StatusConflict, errdefs.IsAlreadyExists, errdefs.ErrAlreadyExists.WithMessage},
 		{"conflict", http.StatusConflict, errdefs.IsConflict, errdefs.ErrConflict.WithMessage},
 		{"removed", http.StatusForbidden, func(err error) bool { return errors.Is(err, certs.ErrBlocked) }, wrapper(errRemoved)},
+		{"clone", http.StatusConflict, func(err error) bool { return errors.Is(err, ErrClone) }, wrapper(ErrClone)},
 		{"permission-denied", http.StatusForbidden, errdefs.IsPermissionDenied, errdefs.ErrPermissionDenied.WithMessage},
 		{"unauthenticated", http.StatusUnauthorized, errdefs.IsUnauthorized, errdefs.ErrUnauthenticated.WithMessage},
 		{"failed-precondition", http.StatusPreconditionFailed, errdefs.IsFailedPrecondition, errdefs.ErrFailedPrecondition.WithMessage},

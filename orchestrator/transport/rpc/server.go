@@ -148,7 +148,7 @@ func (s *Server) Tunnels() net.Listener { return s.tunnels }
 // Bulk returns the listener for connections of Client.DialBulk. It is closed with the server.
 func (s *Server) Bulk() net.Listener { return s.bulk }
 
-// Reconnects returns the listener for calls of restored managers to a worker. It is closed with the server.
+// Reconnects returns the listener for calls of managers to a worker. It is closed with the server.
 func (s *Server) Reconnects() net.Listener { return s.reconnects }
 
 // listeners returns the listeners by their protocols.

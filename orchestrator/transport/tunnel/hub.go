@@ -153,6 +153,20 @@ func (h *Hub) handshake(c net.Conn) error {
 // Dial invites a node and waits for its connection. A node that is up may have no session for a
 // moment, and an invitation is lost if the session ends. So Dial repeats the invitation.
 func (h *Hub) Dial(ctx context.Context, node string) (net.Conn, error) {
+	return h.connect(ctx, node, h.cfg.Down)
+}
+
+// Responds reports whether a node has a session with any manager, and reads it. The session of a lost machine stays open for some time.
+func (h *Hub) Responds(ctx context.Context, node string) bool {
+	c, err := h.connect(ctx, node, func(string) bool { return true })
+	if err == nil {
+		c.Close()
+	}
+	return err == nil
+}
+
+// connect invites a node until it connects. While the node has no session, giveUp decides whether to wait for one.
+func (h *Hub) connect(ctx context.Context, node string, giveUp func(node string) bool) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	inv := invitation{node, make(chan net.Conn, 1)}
@@ -165,7 +179,7 @@ func (h *Hub) Dial(ctx context.Context, node string) (net.Conn, error) {
 		retry, cause := inviteRetry, rpc.Errorf(errdefs.ErrUnavailable, "node %s did not connect within %v", node, connectTimeout)
 		if !h.cfg.Sessions.Invite(node, t) && !h.inviteThroughOthers(ctx, node, t) {
 			retry, cause = noSessionRetry, rpc.Errorf(errdefs.ErrUnavailable, "node %s is not connected to any manager", node)
-			if h.cfg.Down(node) {
+			if giveUp(node) {
 				return nil, cause
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/containerd/errdefs"
 
@@ -27,6 +28,8 @@ const (
 type request struct {
 	Manager, ID, Volume string
 	Mark                mark.Mark `json:",omitempty"`
+	// MaxPause is as in Source.
+	MaxPause time.Duration `json:",omitempty"`
 }
 
 // Exported says why an archive may not show a single moment. It is zero if it does.
@@ -55,11 +58,15 @@ func Import(c disk.Client) operations.Action {
 type node struct {
 	disk     *disk.Node
 	managers http.RoundTripper
+	copier   Copier
 }
 
+// Copier is the method Copy of snapshots.Node.
+type Copier func(ctx context.Context, v disk.Volume, maxPause time.Duration, use func(ctx context.Context, dir string) error) (bool, error)
+
 // Register lets a node export and import its volumes. It reaches managers over bulk.
-func Register(d *disk.Node, managers http.RoundTripper) {
-	n := node{d, managers}
+func Register(d *disk.Node, managers http.RoundTripper, copier Copier) {
+	n := node{d, managers, copier}
 	exportOrder.Handle(d, n.export)
 	importOrder.Handle(d, n.stage)
 }
@@ -92,11 +99,20 @@ func (n node) export(ctx context.Context, in request, _ func(disk.Progress)) (ou
 	if err != nil {
 		return out, err
 	}
+	if in.MaxPause > 0 && out.Writer != "" {
+		send := func(ctx context.Context, dir string) error { v.Dir = dir; return n.send(ctx, in, v) }
+		if copied, err := n.copier(ctx, v, in.MaxPause, send); copied || err != nil {
+			return Exported{}, err
+		}
+	}
 	if err := n.send(ctx, in, v); err != nil {
 		return out, err
 	}
 	after, err := n.observe(ctx, v, &out)
-	out.Changed = before != after
+	if out.Changed = before != after; out.Changed && out.Writer != "" && in.MaxPause > 0 && err == nil {
+		return out, fmt.Errorf("container %s has changed files during the export: stop it, or export again "+
+			"when the node has twice the volume's size free for a temporary copy", out.Writer)
+	}
 	return out, err
 }
 

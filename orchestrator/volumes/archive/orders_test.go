@@ -3,11 +3,13 @@ package archive
 import (
 	"archive/tar"
 	"bytes"
+	"context"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/containerd/errdefs"
 
@@ -21,7 +23,9 @@ func newNode(t *testing.T) (*disktest.Machine, *Streams) {
 	m, s := disktest.New(t), &Streams{}
 	Register(m.Node, disktest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.ServeHTTP(w, r.WithContext(bulk.WithCaller(r.Context(), "n1")))
-	})))
+	})), func(context.Context, disk.Volume, time.Duration, func(context.Context, string) error) (bool, error) {
+		return false, nil // the disk is full
+	})
 	check(t, m.Engine.CreateVolume(t.Context(), "data", disk.Spec{}))
 	return m, s
 }
@@ -56,11 +60,12 @@ func TestExportSaysWhatHappenedMeanwhile(t *testing.T) {
 		{meanwhile: func() error { return use(false) }},
 		{meanwhile: func() error { return os.Mkdir(dir+"/new", 0o700) }, want: Exported{Changed: true}},
 		{meanwhile: func() error { return use(true) }, want: Exported{Writer: "db"}},
+		{meanwhile: func() error { return os.Remove(dir + "/new") }, fails: true},
 		{meanwhile: func() error { return io.ErrShortWrite }, fails: true},
 		{meanwhile: func() error { return os.RemoveAll(dir) }, fails: true},
 	} {
 		out := &hookedBuffer{before: c.meanwhile}
-		got, err := s.Export(t.Context(), m.Client, Source{"m", "n1", "data", ""}, out)
+		got, err := s.Export(t.Context(), m.Client, Source{"m", "n1", "data", "", time.Minute}, out)
 		if read := extract(t.Context(), &out.data, 0, ignore); got != c.want || (err != nil) != c.fails || (read != nil) != c.fails {
 			t.Errorf("case %d: got %+v, %v; reading the archive: %v", i, got, err, read)
 		}
@@ -71,7 +76,7 @@ func TestOneNodeReadsAnUploadOnce(t *testing.T) {
 	m, s := newNode(t)
 	check(t, os.Chmod(m.Engine.Dir("data"), 0o710))
 	give := func() (int64, error) {
-		return importOrder.Give(t.Context(), m.Client, "n1", request{"m", "op", "data", ""}, nil)
+		return importOrder.Give(t.Context(), m.Client, "n1", request{"m", "op", "data", "", 0}, nil)
 	}
 	data := tarOf(tar.Header{Name: "a", Size: 5})
 	defer s.Upload("n2", "op", bytes.NewReader(data), 0)()

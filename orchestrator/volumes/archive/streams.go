@@ -73,6 +73,8 @@ func (s *Streams) Upload(node, opID string, from io.Reader, strip int) (withdraw
 type Source struct {
 	Manager, Node, Volume string
 	Mark                  mark.Mark
+	// MaxPause limits how long writers are paused to get the files of one moment. If it is zero, the files are read while they change.
+	MaxPause time.Duration
 }
 
 // Export writes a volume as a tar file. After an error, the file lacks its end.
@@ -83,7 +85,7 @@ func (s *Streams) Export(ctx context.Context, c disk.Client, from Source, to io.
 			panic(http.ErrAbortHandler)
 		}
 	})
-	out, err := exportOrder.Give(ctx, c, from.Node, request{from.Manager, id, from.Volume, from.Mark}, nil)
+	out, err := exportOrder.Give(ctx, c, from.Node, request{from.Manager, id, from.Volume, from.Mark, from.MaxPause}, nil)
 	withdraw()
 	if err := cmp.Or(err, received); err != nil {
 		return out, err

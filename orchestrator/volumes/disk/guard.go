@@ -120,9 +120,12 @@ func (n *Node) remnant(ctx context.Context, name string) (bool, error) {
 
 // Report implements agent.Volumes. It leaves out remnants, which would attract tasks.
 func (n *Node) Report(ctx context.Context, all []protocol.Volume) (out protocol.VolumeReport, err error) {
-	out.Marked = true
+	out.Marked, out.Stamped = true, true
 	for _, v := range all {
-		if v.Mark, err = n.reportedMark(ctx, v); err != nil {
+		if v.Mark, err = n.reportedMark(ctx, v); v.Mark != "" {
+			v.Written, err = n.stampOf(ctx, v.Name)
+		}
+		if err != nil {
 			return out, err
 		}
 		if remnant, err := n.remnant(ctx, v.Name); err != nil {

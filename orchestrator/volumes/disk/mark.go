@@ -46,6 +46,9 @@ func (v Volume) mark() mark.Mark {
 	if v.external() && unix.Statx(unix.AT_FDCWD, v.Dir, 0, unix.STATX_INO|unix.STATX_BTIME, &dir) == nil {
 		m = m.In(dir.Ino, dir.Btime.Sec)
 	}
+	if used, err := os.ReadFile(filepath.Join(v.home, usedFile)); err == nil && hasFiles(v.Dir) {
+		m = v.storedMark() + mark.Mark(used)
+	}
 	if !m.Valid() {
 		return ""
 	}
@@ -92,6 +95,7 @@ func (n *Node) Mark(ctx context.Context, name string) mark.Mark {
 			return ""
 		}
 	}
+	v.noteUse()
 	return v.mark()
 }
 
@@ -101,6 +105,10 @@ func (n *Node) checkMark(ctx context.Context, v protocol.TaskVolume) error {
 		return n.checkDisk(ctx, v)
 	}
 	if found, err := n.markOf(ctx, v.Name); err != nil || v.Mark.Matches(found) {
+		if found.External() {
+			located, _ := n.locate(ctx, v.Name) // an empty result has no use to note
+			located.noteUse()
+		}
 		return err
 	}
 	return unavailable(`volume %s is missing on this node: mount its disk, or run "meshctl volume restore %[1]s" or "meshctl volume release %[1]s"`, v.Name)

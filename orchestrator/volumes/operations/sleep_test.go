@@ -98,7 +98,7 @@ func TestAnonymousVolumesPreventSleep(t *testing.T) {
 		for _, text := range []string{"", unmounted.Veto([]string{"/data"})} {
 			c.do(func(tx *store.Tx) { task := *tx.Tasks()[0]; task.Status.Err = text; tx.Update(&task) })
 			c.store.View(func(v *store.View) {
-				if at := services.RestsAt(v, v.Service("db"), time.Second); at.IsZero() != (text != "") {
+				if at, _ := services.RestsAt(v, v.Service("db"), time.Second); at.IsZero() != (text != "") {
 					c.Errorf("with the status %q, the service sleeps at %v", text, at)
 				}
 			})

@@ -50,6 +50,13 @@ func KeepsData(m mount.Mount) bool {
 	return m.Source != "" && !m.ReadOnly && (m.Type == mount.TypeVolume || m.Type == mount.TypeBind && !configuration)
 }
 
+// DataMounted reports whether a mount keeps data, at one of the declared paths if there are any.
+func DataMounted(declared map[string]struct{}, mounts []mount.Mount) bool {
+	kept := slices.DeleteFunc(slices.Clone(mounts), func(m mount.Mount) bool { return !KeepsData(m) })
+	_, strays := Find(declared, kept)
+	return len(strays) < len(kept) || len(declared) == 0 && len(kept) > 0
+}
+
 // Warning returns a text if a mount seems to miss a declared path, and otherwise "". A service that mounts one declared path may not use
 // the others, so these count only if they hide a part of a mount.
 func Warning(declared map[string]struct{}, mounts []mount.Mount) string {
@@ -77,4 +84,6 @@ type Data struct {
 	Ran time.Duration
 	// Strays are as in Find. Without any, the service does not try to keep data.
 	Strays []string
+	// Filled says that the volume was empty when the task was allowed to sleep.
+	Filled bool `json:",omitempty"`
 }

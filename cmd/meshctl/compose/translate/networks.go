@@ -3,7 +3,9 @@ package translate
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -93,7 +95,12 @@ const bridgeOption = "com.docker.network.bridge."
 func (p *project) networks() {
 	for _, key := range sorted(p.Networks) {
 		n := p.Networks[key]
-		if bool(n.External) || n.Driver == "overlay" {
+		if p.known.Shared[n.Name].Shared {
+			p.borrow(key)
+			continue
+		}
+		n.Name = withoutDots(n.Name)
+		if p.Networks[key] = n; bool(n.External) || n.Driver == "overlay" {
 			continue
 		}
 		if n.Driver != "" && n.Driver != "bridge" {
@@ -114,6 +121,9 @@ func (p *project) networks() {
 		p.Networks[key] = n
 	}
 }
+
+// withoutDots returns the name of a network in the cluster, where it is a part of DNS names.
+func withoutDots(name string) string { return strings.ReplaceAll(name, ".", "--") }
 
 func (p *project) bridgeOption(path, name, value string) {
 	switch on, _ := strconv.ParseBool(value); {
@@ -181,18 +191,30 @@ func extend(labels *types.Labels, key string, items []string) {
 
 // traefik explains labels for Traefik. Unless the project has its own Traefik, the service gets them too, where the cluster looks for them.
 func (s *service) traefik() {
-	keys := slices.DeleteFunc(sorted(s.Labels), func(key string) bool { return !strings.HasPrefix(key, "traefik.") })
-	if len(keys) == 0 || s.Labels["traefik.enable"] == "false" {
+	keys := traefikKeys(s.ServiceConfig)
+	if len(keys) == 0 {
 		return
 	}
-	for _, other := range s.p.AllServices() {
-		if name := other.Image[strings.LastIndex(other.Image, "/")+1:]; strings.HasPrefix(name+":", "traefik:") {
-			s.note("labels", "Traefik sees the labels of containers only on its own node: with several nodes, use deploy.labels and its provider swarm")
-			return
-		}
+	const networkKey = "traefik.docker.network"
+	if name := s.Labels[networkKey]; name != "" && !s.p.known.Shared[name].Shared {
+		s.Labels[networkKey] = withoutDots(name)
+	}
+	if s.borrows() || slices.ContainsFunc(slices.Collect(maps.Values(s.p.AllServices())), isTraefik) {
+		return
 	}
 	for _, key := range keys {
 		add(&s.deploy().Labels, key, s.Labels[key])
 	}
 	s.note("labels", "the labels for Traefik need a Traefik in the cluster, or `meshctl swarm update --traefik-labels on`")
+}
+
+func isTraefik(s types.ServiceConfig) bool {
+	return strings.HasPrefix(path.Base(s.Image)+":", "traefik:")
+}
+
+// traefikKeys returns the labels by which a service asks Traefik for requests.
+func traefikKeys(s types.ServiceConfig) []string {
+	return slices.DeleteFunc(sorted(s.Labels), func(key string) bool {
+		return !strings.HasPrefix(key, "traefik.") || s.Labels["traefik.enable"] == "false"
+	})
 }

@@ -17,16 +17,28 @@ import (
 // systemPath matches paths that belong to a node's system. They hold no data of the project, and an empty directory cannot replace them.
 var systemPath = regexp.MustCompile(`^/((dev|proc|sys|run|var/run|lib/modules|var/lib/docker)(/.*)?|etc|etc/localtime|var/log|tmp|)$`)
 
+// systemFile matches further paths that most nodes have.
+var systemFile = regexp.MustCompile(`^/etc/(timezone|passwd|group|hosts|hostname|machine-id|os-release|resolv.conf|ssl/certs)/?$`)
+
+// IsData reports whether a mount is a path of a node that may have data of a project.
+func IsData(m mount.Mount) bool {
+	return m.Type == mount.TypeBind && !systemPath.MatchString(path.Clean(m.Source)) && !systemFile.MatchString(m.Source)
+}
+
 // oneNode matches the constraints that allow only one node.
 var oneNode = regexp.MustCompile(`^\s*node\.(id|hostname)\s*==`)
 
-// nodePath translates a bind mount of an absolute path.
+// nodePath translates a bind mount of an absolute path, or of any path in place.
 func (s *service) nodePath(key string, v types.ServiceVolumeConfig) {
 	if v.Bind != nil && v.Bind.SELinux != "" {
 		s.note(key, "the option %s has no effect: on nodes with SELinux, label %s with chcon", v.Bind.SELinux, v.Source)
 		v.Bind.SELinux = ""
 	}
-	if systemPath.MatchString(path.Clean(v.Source)) {
+	if systemPath.MatchString(path.Clean(v.Source)) && !s.p.isLocal(v) {
+		return
+	}
+	if s.p.known.Node != "" && slices.Contains(s.deploy().Placement.Constraints, "node.id=="+s.p.known.Node) {
+		s.inPlace(key, v)
 		return
 	}
 	switch d := s.deploy(); {
@@ -37,7 +49,7 @@ func (s *service) nodePath(key string, v types.ServiceVolumeConfig) {
 		return
 	default:
 		s.anchor(v.ReadOnly)
-		s.note(key, "%s is a path on the node where the service first runs, and the service stays there: if a node has the data already, add a constraint", v.Source)
+		s.note(key, "%s is a path on a node, and the service stays there", v.Source)
 	}
 	if !v.ReadOnly && s.Deploy.Labels[label.Backup] != "" {
 		s.note(key, "%s is in no backup, because it is not a volume", v.Source)

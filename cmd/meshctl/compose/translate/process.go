@@ -6,8 +6,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
 )
@@ -26,7 +28,7 @@ func (s *service) restart() {
 		awaited[other.DependsOn[s.Name].Condition] = true
 	}
 	serves := len(s.Ports)+len(s.Expose) > 0 || awaited[types.ServiceConditionHealthy] || s.HealthCheck != nil && !s.HealthCheck.Disable ||
-		d.Labels[label.HTTPHost] != ""
+		d.Labels[label.HTTPHost] != "" || s.runsServer()
 	ownProgram := s.Build != nil || len(s.Command)+len(s.Entrypoint) > 0
 	switch {
 	case s.Restart != "" || d.RestartPolicy != nil || strings.HasSuffix(d.Mode, "-job") || d.Labels[label.Once] != "":
@@ -41,6 +43,46 @@ func (s *service) restart() {
 		s.Restart = types.RestartPolicyOnFailure
 		s.note("restart", "is not set, so the service stays stopped if it exits with status 0: for a server, write restart: always")
 	}
+}
+
+// runsServer reports whether the image exposes ports, and the service runs the image's own command, at most with further arguments.
+func (s *service) runsServer() bool {
+	server := s.p.known.Images[s.Name].Server
+	options := len(s.Command) == 0 || strings.HasPrefix(s.Command[0], "-")
+	return server != nil && s.Entrypoint == nil && (options || len(server) > 0 && slices.Equal(server, s.Command[:min(len(server), len(s.Command))]))
+}
+
+// trustHealth ends the update of a single replica when its health check passes. Updates that are configured or judged by their requests
+// keep their time.
+func (s *service) trustHealth(spec *swarm.ServiceSpec) {
+	checked := s.p.known.Images[s.Name].Checked
+	if h := spec.TaskTemplate.ContainerSpec.Healthcheck; h != nil && len(h.Test) > 0 {
+		checked = len(h.Test) > 1
+	}
+	if checked && s.single() && spec.UpdateConfig == nil && spec.Labels[label.HTTPHost]+spec.Labels[label.Protocol] == "" {
+		spec.UpdateConfig = &swarm.UpdateConfig{Parallelism: 1, Monitor: time.Millisecond}
+	}
+}
+
+// identity marks the tasks as those of a project, and gives them host names that outlast them. RabbitMQ files its data under that name.
+func (s *service) identity() {
+	for key, value := range map[string]string{label.Compose: s.Name, label.ContainerName: s.ContainerName, label.Expose: strings.Join(s.Expose, ",")} {
+		if value != "" {
+			s.Labels = s.Labels.Add(key, value)
+		}
+	}
+	if s.ContainerName == "" && s.single() {
+		s.ContainerName = label.ContainerNameOf(s.Labels, s.p.Name, 1)
+	}
+	if s.Hostname == "" && s.NetworkMode != "host" && s.Uts != "host" {
+		s.Hostname = cmp.Or(s.p.known.Hostnames[s.Name], Hostname(s.p.Name, s.Name))
+	}
+}
+
+// Hostname returns the template for the default host names of a service. It must never change.
+func Hostname(project, service string) string {
+	const room = 63 - len("-") - 25 // the slot of a global service is the ID of its node
+	return fmt.Sprintf("%.*s-%s", room, strings.ReplaceAll(project+"-"+service, "_", "-"), Slot)
 }
 
 // process translates how the program of a service runs.

@@ -11,6 +11,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/swarm"
+
+	facts "github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
 // Note tells the user how a key differs from Compose.
@@ -23,19 +25,45 @@ type Note struct {
 // Result contains what does not fit into the project.
 type Result struct {
 	Notes []Note
+	// Missing lists the directories that have to be created for a project in place.
+	Missing []string
 	// Specs complete the specs of the services, after all other conversions.
 	Specs map[string]func(*swarm.ServiceSpec)
 }
 
+// Facts are what a translation needs beside the project and its directory.
+type Facts struct {
+	// Node is the ID of the node on which the project runs in place, or "" if its files are sent.
+	Node string
+	// Shared has the networks of that node's engine that stay there, by name.
+	Shared map[string]facts.Network
+	// Volumes has the IDs of the nodes with a copy of each volume. One that is deployed may have none yet.
+	Volumes map[string][]string
+	// Images has what the images declare, by service.
+	Images map[string]facts.Image
+	// Hostnames has the names that services keep from earlier containers.
+	Hostnames map[string]string
+}
+
+// ErrNotSent is among the errors of a project whose files cannot be sent to the nodes.
+var ErrNotSent = errors.New(`on a node that has this directory, "meshctl compose up --in-place" uses it as it is`)
+
 // project is a project during its translation.
 type project struct {
 	*types.Project
+	known Facts
 	notes []Note
 	errs  []error
 	// directories has the names of the volumes that stand for directories of this machine, by absolute path.
 	directories map[string]string
 	// writable lists those of them that a service mounts without :ro.
 	writable []string
+	// written has the services of all profiles before their mounts are translated.
+	written []types.ServiceConfig
+	// unsendable is set if a mount was refused that would work in place.
+	unsendable bool
+	// missing is Result.Missing.
+	missing []string
 }
 
 // service is a service during its translation.
@@ -51,19 +79,23 @@ type service struct {
 
 // Project rewrites a project in place. Its paths must be absolute, and its environment resolved. The error joins all reasons to refuse
 // the project, each of which begins with the path of a key.
-func Project(loaded *types.Project) (Result, error) {
-	p := &project{Project: loaded}
+func Project(loaded *types.Project, known Facts) (Result, error) {
+	p := &project{Project: loaded, known: known}
 	p.trimHooks()
 	p.judgeKeys()
 	p.each((*service).restart)
 	p.inheritVolumes()
+	p.written = slices.Collect(maps.Values(p.AllServices()))
 	p.findDirectories()
+	p.keepTogether()
+	p.each((*service).identity)
 	p.networkModes()
 	p.aliases()
 	p.networks()
 	specs := map[string]func(*swarm.ServiceSpec){}
 	p.each(func(s *service) {
 		s.fileObjects()
+		s.stayInPlace()
 		s.mounts()
 		if s.programs { // after the mounts, which look for the project's own constraints
 			s.deploy().Placement.Constraints = append(s.deploy().Placement.Constraints, runsPrograms)
@@ -79,9 +111,13 @@ func Project(loaded *types.Project) (Result, error) {
 			for _, change := range s.changes {
 				change(spec.TaskTemplate.ContainerSpec)
 			}
+			s.trustHealth(spec)
 		}
 	})
-	return Result{Notes: p.notes, Specs: specs}, errors.Join(p.errs...)
+	if p.unsendable {
+		p.errs = append(p.errs, ErrNotSent)
+	}
+	return Result{Notes: p.notes, Specs: specs, Missing: p.missing}, errors.Join(p.errs...)
 }
 
 // each lets a function change the services, in the order of their names.

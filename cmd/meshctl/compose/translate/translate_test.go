@@ -13,6 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/meshd/meshd/orchestrator/limits"
+	facts "github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
 func projectFiles(t *testing.T) string {
@@ -37,7 +38,7 @@ func projectFiles(t *testing.T) string {
 }
 
 // translated returns the errors, the notes and the project as JSON without quotes.
-func translated(t *testing.T, dir, text string) string {
+func translated(t *testing.T, dir, text string, known Facts) string {
 	sources := Sources{}
 	details := types.ConfigDetails{WorkingDir: dir, Environment: types.Mapping{"PWD": dir, "DIR": dir}, ConfigFiles: []types.ConfigFile{{Content: []byte(text)}}}
 	p, err := loader.LoadWithContext(t.Context(), details, sources.Record, func(o *loader.Options) { o.SetProjectName("p", true) })
@@ -45,7 +46,7 @@ func translated(t *testing.T, dir, text string) string {
 		t.Fatalf("%s: %v", text, err)
 	}
 	sources.Attach(p)
-	result, err := Project(p)
+	result, err := Project(p, known)
 	if err != nil {
 		return "refused " + err.Error()
 	}
@@ -56,8 +57,23 @@ func translated(t *testing.T, dir, text string) string {
 func TestKeys(t *testing.T) {
 	dir := projectFiles(t)
 	t.Setenv("HOME", dir)
-	for _, c := range []struct{ a, b, top, want, not string }{
-		{a: "volumes: [./conf/a.conf:/a]", want: `volumes.0 ./conf/a.conf is mounted read-only.*target:/a,mode:0644`, not: "type:bind"},
+	redis := Facts{Images: map[string]facts.Image{"a": {Volumes: []string{"/data"}, Server: []string{"redis-server"}}}}
+	inPlace := Facts{Node: "n1", Shared: map[string]facts.Network{"proxy": {Shared: true}}}
+	earlier := Facts{Volumes: map[string][]string{"p_" + anonymousVolume(&types.Project{Name: "p"}, "a", "/anon"): nil}}
+	for _, c := range []struct {
+		a, b, top, want, not string
+		known                Facts
+	}{
+		{known: redis, b: "volumes_from: [a]", want: `name:p_a.data-bd47413b-{{.Task.Slot}}.*name:p_a.data-bd47413b-1`},
+		{known: redis, a: "tmpfs: /data, command: redis-server --save 1", want: "hostname:p-a-{{.Task.Slot}}", not: "a.data|a.restart"},
+		{known: redis, a: "command: redis-cli flushall", want: "a.restart is not set"},
+		{known: inPlace, a: "volumes: [./conf:/c]", want: `node.id==n1.*type:bind.*device:/.*/conf`, not: "configs|node.id.*node.id"},
+		{known: inPlace, a: "volumes: [data:/d]", b: "profiles: [x], volumes: [data:/d:ro, ./dumps:/e]", top: "volumes: {data: }", want: "node.id==n1"},
+		{known: inPlace, a: "networks: [proxy], ports: ['80:80']", top: "networks: {proxy: {external: true}}", want: "mode:host.*mesh.engine-network:proxy"},
+		{a: "volumes: [data:/d:z], networks: [my.net]", top: "volumes: {data: }\nnetworks: {my.net: }", want: "name:p_my--net", not: "selinux"},
+		{a: "volumes: [./conf/a.conf:/a], scale: 2", want: `LOST.*mesh-files/a:ro`},
+		{a: "volumes: [./x:/x]", b: "volumes: [./y:/y]", top: " c: {image: i, profiles: [x], volumes: [./x:/x, ./y:/y]}", want: "mesh-together.*mesh-together"},
+		{a: "volumes: [./conf/a.conf:/a]", want: `volumes.0 what services write.*target:/a,mode:0644.*mesh-files/a`, not: "type:bind"},
 		{a: "volumes: [./conf:/c:ro]", want: `loop is left out.*out is left out.*/c/a.conf.*/c/in.*empty-\w+,target:/c/sub/empty.*secrets:..source:conf-tls-pem.*/c:ro`},
 		{a: "volumes: [./conf:/c:ro, ./data:/c/sub, ./conf/a.conf:/c/tls.pem]", want: "/c/a.conf", not: "secrets|/c/sub/empty"},
 		{a: "volumes: [./conf:/c]", want: `refused services.a.volumes.0: .*:ro.*volume import`},
@@ -69,16 +85,16 @@ func TestKeys(t *testing.T) {
 		{a: "volumes: [./data:/d:ro]", b: "volumes: [./data/sub:/e]", want: `/d:ro,mode=755.*target:/d/sub`, not: "target:/d,"},
 		{a: "volumes: ['${DIR}/data:/d']", want: `stays there.*mesh.volume.move:false.*type:bind`},
 		{a: "volumes: [/var/run/docker.sock:/s, {type: bind, source: /srv, target: /t, read_only: true}]", want: "type:bind.*type:bind", not: "type:volume"},
-		{top: "include: [inc.yaml]", want: `/srv/c is a path on the node.* ./c is the volume`},
-		{a: "volumes: [/anon]", b: "volumes_from: [a:ro]", want: `source:a-anon.*source:a-anon-\w+,target:/anon,read_only:true`},
+		{top: "include: [inc.yaml]", want: `/srv/c is a path on a node.* ./c is the volume`},
+		{known: earlier, a: "volumes: [/anon]", b: "volumes_from: [a:ro]", want: `source:a-anon.*source:a-anon-\w+,target:/anon,read_only:true`},
 		{a: "secrets: [s]", top: "secrets: {s: {file: conf/sub/empty}}", want: `empty-\w+,target:/run/secrets/s`, not: "source:s"},
 		{a: "container_name: one, hostname: two", b: "links: [a:three]", want: `aliases:.one,two,three`, not: "restart:true"},
 		{top: " c.test: {image: i}", want: `refused services.c.test: .*hostname: c.test`},
 		{a: "links: [b:x], hostname: x", want: `refused services.a.links.0`},
 		{a: `restart: "no", shm_size: 1m`, want: `mesh.once:true.*/dev/shm:size=1048576`},
-		{a: `restart: "no", expose: [80]`, want: `condition:none`, not: "expose|mesh.once"},
+		{a: `restart: "no", expose: [80]`, want: `condition:none`, not: `expose:\[|mesh.once`},
 		{a: "command: seed, depends_on: [b]", want: `restart:on-failure`, not: "b.restart"},
-		{a: "network_mode: host, ports: ['80:80'], hostname: h", want: `name:host.*external:true`, not: "published|aliases"},
+		{a: "network_mode: host, ports: ['80:80'], hostname: h", want: `name:host.*external:true`, not: `published|aliases:.h`},
 		{a: "network_mode: service:b, runtime: runsc", want: `refused .*network_mode.*\n.*runtime`},
 		{a: "networks: {n: {ipv4_address: 10.9.0.2}}", top: "networks: {n: {driver: bridge, ipam: {config: [subnet: 10.9.0.0/24]}}}",
 			want: `mesh.vip:p_n=10.9.0.2.*ip_range:10.9.0.128/25.*attachable:true`, not: "bridge"},
@@ -92,11 +108,11 @@ func TestKeys(t *testing.T) {
 		{a: "pre_start: [{command: x, read_only: true}]", want: "refused services.a.pre_start.0.read_only"},
 	} {
 		text := fmt.Sprintf("services:\n a: {image: i, %s}\n b: {image: i, %s}\n%s", c.a, c.b, c.top)
-		got := translated(t, dir, text)
+		got := translated(t, dir, text, c.known)
 		if !regexp.MustCompile(c.want).MatchString(got) || c.not != "" && regexp.MustCompile(c.not).MatchString(got) {
 			t.Errorf("%s\ngot %s\nwant %s, and not %q", text, got, c.want, c.not)
 		}
-		if again := translated(t, dir, text); again != got {
+		if again := translated(t, dir, text, c.known); again != got {
 			t.Errorf("%s\nis first %s\nand then %s", text, got, again)
 		}
 	}

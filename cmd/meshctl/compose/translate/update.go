@@ -25,7 +25,7 @@ func CheckUpdate(old, next swarm.ServiceSpec) error {
 	for _, m := range has {
 		was := mountAt(had, m.Target)
 		onNode := anchored && m.Type == mount.TypeBind && !systemPath.MatchString(m.Source)
-		if scaled && was.Source != "" && (onNode || m.Type == mount.TypeVolume && m.Source == "") {
+		if scaled && was.Source != "" && (onNode || strings.Contains(m.Source, ".") && strings.HasSuffix(m.Source, Slot) && !strings.Contains(was.Source, Slot)) {
 			return fmt.Errorf("several replicas would start without the data in %s: use a named volume, or a constraint for the node with a path; "+
 				"if the data is disposable, add %s=anywhere to deploy.labels", m.Target, label.Volume)
 		}

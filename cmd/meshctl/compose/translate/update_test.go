@@ -26,7 +26,7 @@ func TestUpdateKeepsDataInSight(t *testing.T) {
 	}{
 		{spec(1, data), spec(1, data, uploads), "would hide"},
 		{spec(1, data, uploads), spec(2, data, uploads), "nil"},
-		{spec(1, data), spec(2, mount.Mount{Type: mount.TypeVolume, Target: "/data"}), "without the data in /data"},
+		{spec(1, data), spec(2, mount.Mount{Type: mount.TypeVolume, Source: "p_a.data-" + Slot, Target: "/data"}), "without the data in /data"},
 		{spec(1, bind, directory("/", Anchor)), spec(2, bind), "without the data in /srv"},
 		{spec(1, bind), spec(2, bind), "nil"},
 	} {

@@ -49,9 +49,9 @@ func isEmpty(dir string) bool {
 
 // findDirectories finds the directories that become volumes. It includes inactive services, so that profiles do not change where data is.
 func (p *project) findDirectories() {
-	for _, s := range p.AllServices() {
+	for _, s := range p.written {
 		for _, v := range s.Volumes {
-			if p.isLocal(v) && isEmpty(v.Source) && !mustExist(v) {
+			if p.known.Node == "" && p.isLocal(v) && isEmpty(v.Source) && !mustExist(v) {
 				add(&p.directories, filepath.Clean(v.Source), p.nameFor(p.shown(v.Source)))
 				if !v.ReadOnly {
 					p.writable = append(p.writable, filepath.Clean(v.Source))
@@ -70,7 +70,7 @@ func mustExist(v types.ServiceVolumeConfig) bool {
 // mounts translates the bind mounts.
 func (s *service) mounts() {
 	written := s.Volumes
-	s.Volumes = slices.DeleteFunc(slices.Clone(written), s.p.isLocal)
+	s.Volumes = slices.DeleteFunc(slices.Clone(written), func(v types.ServiceVolumeConfig) bool { return s.p.known.Node == "" && s.p.isLocal(v) })
 	order := make([]int, len(written))
 	for i := range order {
 		order[i] = i
@@ -80,8 +80,10 @@ func (s *service) mounts() {
 		return strings.Count(written[b].Target, "/") - strings.Count(written[a].Target, "/")
 	})
 	for _, i := range order {
-		if key, v := fmt.Sprint("volumes.", i), written[i]; s.p.isLocal(v) {
+		if key, v := fmt.Sprint("volumes.", i), written[i]; s.p.known.Node == "" && s.p.isLocal(v) {
+			before := len(s.p.errs)
 			s.localPath(key, v)
+			s.p.unsendable = s.p.unsendable || len(s.p.errs) > before && !(mustExist(v) && isEmpty(v.Source))
 		} else if v.Type == types.VolumeTypeBind {
 			s.nodePath(key, v)
 		}
@@ -103,14 +105,37 @@ func (s *service) localPath(key string, v types.ServiceVolumeConfig) {
 		s.refuse(key, "%v", err)
 	case info.IsDir() && !v.ReadOnly:
 		s.refuse(key, "%s has files and is writable, but the nodes cannot write to this machine: add :ro to send a copy with each deploy, "+
-			"or use a named volume and fill it with `meshctl volume import`", shown)
+			"or use a named volume and fill it with `meshctl volume import %s_NAME`", shown, s.p.Name)
 	default:
-		if !v.ReadOnly {
-			s.note(key, "%s is mounted read-only, because tasks get a copy: add :ro, or use a volume if the service writes to it", shown)
-		} else if strings.HasPrefix(shown, "~") {
+		if info.Mode().IsRegular() {
+			s.writableFile(key, v)
+		}
+		if strings.HasPrefix(shown, "~") {
 			s.note(key, "%s is copied from this machine to the cluster", shown)
 		}
 		s.send(parcel{key: key, source: source, target: v.Target})
+	}
+}
+
+// writableFile keeps what services write to a file that is sent. Tasks that run side by side get copies instead.
+func (s *service) writableFile(key string, v types.ServiceVolumeConfig) {
+	keeps := func(o types.ServiceConfig) bool {
+		other := service{ServiceConfig: o}
+		d := other.deploy()
+		return other.single() && d.Labels[label.Volume] != "anywhere" && (d.UpdateConfig == nil || d.UpdateConfig.Order != "start-first")
+	}
+	writes := func(o types.ServiceConfig) bool {
+		return keeps(o) && slices.ContainsFunc(o.Volumes, func(m types.ServiceVolumeConfig) bool { return m.Source == v.Source && !m.ReadOnly })
+	}
+	shown, target := s.p.shown(v.Source), path.Join(label.WritableFiles, v.Target)
+	switch name := s.p.nameFor(shown); {
+	case slices.ContainsFunc(s.p.written, writes) && (v.ReadOnly || keeps(s.ServiceConfig)):
+		add(&s.p.Volumes, name, types.VolumeConfig{Labels: types.Labels{label.Directory: shown}})
+		s.Volumes = append(s.Volumes, types.ServiceVolumeConfig{Type: types.VolumeTypeVolume, Source: name, Target: target, ReadOnly: v.ReadOnly})
+		s.note(key, "what services write to %s is in the volume %s_%s, and they stay with it: if they only read it, add :ro", shown, s.p.Name, name)
+	case !v.ReadOnly:
+		s.Tmpfs = append(s.Tmpfs, target+":ro")
+		s.note(key, "each task gets its own copy of %s, and what it writes there is LOST with it: add :ro, or use a volume", shown)
 	}
 }
 
@@ -131,69 +156,8 @@ func (s *service) directoryVolume(key, dir, target string, readOnly bool) {
 
 // mounted reports whether the service already has something at a path.
 func (s *service) mounted(target string) bool {
-	return slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return v.Target == target }) ||
+	return slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return path.Clean(v.Target) == target }) ||
 		slices.ContainsFunc(s.Tmpfs, func(entry string) bool { return path.Clean(strings.Split(entry, ":")[0]) == target }) ||
 		slices.ContainsFunc(s.Configs, func(c types.ServiceConfigObjConfig) bool { return c.Target == target }) ||
 		slices.ContainsFunc(s.Secrets, func(c types.ServiceSecretConfig) bool { return c.Target == target })
-}
-
-// OwnVolumes returns the full names of the named and anonymous volumes of the active services, without the external ones. They may be templates.
-func OwnVolumes(p *types.Project) (names []string) {
-	for _, s := range p.Services {
-		for _, m := range s.Volumes {
-			switch v := p.Volumes[m.Source]; {
-			case m.Type != types.VolumeTypeVolume, bool(v.External):
-			case m.Source == "":
-				names = append(names, p.Name+"_"+anonymousVolume(p, s.Name, m.Target))
-			default:
-				names = append(names, strings.ReplaceAll(v.Name, "{{.Service.Name}}", p.Name+"_"+s.Name))
-			}
-		}
-	}
-	return names
-}
-
-// anonymousVolume returns the key of the volume that a single replica gets for a mount without a source.
-func anonymousVolume(p *types.Project, service, target string) string {
-	return (&project{Project: p}).nameFor(service + ":" + target)
-}
-
-// inheritVolumes names anonymous volumes, which Compose keeps when it replaces a container, and resolves volumes_from.
-func (p *project) inheritVolumes() {
-	p.each(func(s *service) {
-		for i, v := range s.Volumes {
-			switch {
-			case v.Type != types.VolumeTypeVolume || v.Source != "":
-			case s.single():
-				s.Volumes[i].Source = anonymousVolume(p.Project, s.Name, v.Target)
-				add(&p.Volumes, s.Volumes[i].Source, types.VolumeConfig{})
-			default:
-				s.note(fmt.Sprint("volumes.", i), "each new task gets an empty volume at %s: to keep data, use a volume with {{.Task.Slot}} in its name", v.Target)
-			}
-		}
-	})
-	p.each(func(s *service) {
-		s.inherit(s.VolumesFrom, false)
-		s.VolumesFrom = nil
-	})
-}
-
-// inherit adds the mounts of other services. The loader has refused cycles.
-func (s *service) inherit(from []string, readOnly bool) {
-	for _, entry := range slices.Backward(from) {
-		name, mode, _ := strings.Cut(entry, ":")
-		other := s.p.Services[name]
-		if len(other.Volumes)+len(other.VolumesFrom) == 0 {
-			s.refuse("volumes_from", "%q is no active service with the key volumes: mount a named volume in both", entry)
-			continue
-		}
-		s.note("volumes_from", "shares the mounts that the project lists for %s, but no other VOLUME of its image", name)
-		for _, v := range other.Volumes {
-			if v.Type != types.VolumeTypeTmpfs && !s.mounted(v.Target) {
-				v.ReadOnly = v.ReadOnly || readOnly || mode == "ro"
-				s.Volumes = append(s.Volumes, v)
-			}
-		}
-		s.inherit(other.VolumesFrom, readOnly || mode == "ro")
-	}
 }

@@ -43,7 +43,9 @@ type Issuer struct {
 	// Secret is what clients must send.
 	Secret string
 	// Person is who logs in. The default is ada@example.com in the group developers.
-	Person   Claims
+	Person Claims
+	// Info is the response of UserInfo. Without it, that fails.
+	Info     Claims
 	Requests atomic.Int64
 
 	key   *ecdsa.PrivateKey
@@ -100,8 +102,13 @@ func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		reply(Claims{
 			"issuer": i.URL, "jwks_uri": i.URL + "/keys", "authorization_endpoint": i.URL + "/auth", "token_endpoint": i.URL + "/token",
 			"device_authorization_endpoint": i.URL + "/device", "id_token_signing_alg_values_supported": []string{oidc.ES256},
-			"scopes_supported": []string{"openid", "email", "groups"},
+			"scopes_supported": []string{"openid", "email", "groups"}, "userinfo_endpoint": i.URL + "/userinfo",
 		})
+	case "/userinfo":
+		if i.Info == nil {
+			w.WriteHeader(http.StatusBadGateway)
+		}
+		reply(i.Info)
 	case "/github":
 		reply(Claims{"value": i.Token(r.FormValue("audience"), GitHub(), given)})
 	case "/gitlab":
@@ -110,7 +117,7 @@ func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		i.codes[code] = r.Form
 		http.Redirect(w, r, r.FormValue("redirect_uri")+"?"+url.Values{"code": {code}, "state": r.Form["state"]}.Encode(), http.StatusFound)
 	case "/device":
-		i.codes[code] = url.Values{"pending": nil}
+		i.codes[code] = url.Values{"pending": nil, "client_id": r.Form["client_id"]}
 		reply(Claims{"device_code": code, "user_code": "1234-5678", "verification_uri": i.URL + "/confirm", "interval": 1, "expires_in": 600})
 	case "/confirm":
 		for _, form := range i.codes {
@@ -134,5 +141,5 @@ func (i *Issuer) redeem(form url.Values) Claims {
 		form.Has("code") && start.Get("code_challenge") != oauth2.S256ChallengeFromVerifier(form.Get("code_verifier")) {
 		return Claims{"error": "invalid_grant"}
 	}
-	return Claims{"id_token": i.Token(form.Get("client_id"), Claims{"nonce": start.Get("nonce")}, i.Person)}
+	return Claims{"access_token": code, "id_token": i.Token(start.Get("client_id"), Claims{"nonce": start.Get("nonce")}, i.Person)}
 }

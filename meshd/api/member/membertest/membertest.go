@@ -380,3 +380,6 @@ func (c *Control) Wake(ctx context.Context, serviceID, cause string) error {
 		return nil
 	})
 }
+
+// WhyAwake implements member.Control.
+func (c *Control) WhyAwake(context.Context, []string) map[string]string { return nil }

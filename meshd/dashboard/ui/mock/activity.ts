@@ -9,6 +9,12 @@ const measured = (Rate: number, Errors: number, P50: number) => ({
   requests: { Rate, Errors, Canceled: 0, P50, P95: 3 * P50, P99: 8 * P50 },
 })
 
+export const requestsOf = (s: Service) => ({
+  Requests: (s.hosts ?? [])
+    .flatMap(Host => [{ Host, Path: "/" }, { Host, Path: "/cart" }, { Caller: "mailer" }])
+    .map(key => ({ ...key, Service: s.name, ...measured(next() * 200, next() / 20, 0.012).requests })),
+})
+
 /** activityOf makes up the load of the nodes and the traffic within each stack: web, api, then the others. */
 export function activityOf(state: State): Activity {
   const activity: Activity = { nodes: {}, edges: [] }
@@ -42,6 +48,9 @@ export function activityOf(state: State): Activity {
         to: `service/${api.id}`,
         ...measured(60 + next() * 40, next() < 0.5 ? 0.02 : 0, 0.0003),
       })
+    const login = stacks.get("auth")?.[0]
+    if (api && login && others.length > 1)
+      activity.edges.push({ from: `service/${api.id}`, to: `service/${login.id}`, ...measured(9, 0, 0.004) })
     for (const o of others) {
       const failures = state.has(`problem/service/${o.id}`) ? 2 + next() : 0
       if (api)

@@ -189,6 +189,26 @@ export function small(): State {
   return state
 }
 
+/** medium returns the small cluster with more stacks, and 23 services. */
+export function medium(): State {
+  const state = small()
+  const stacks = {
+    blog: "web api db cache",
+    billing: "web invoices db queue",
+    auth: "login tokens db",
+    metrics: "grafana prometheus",
+  }
+  for (const [stack, names] of Object.entries(stacks)) {
+    const all = names
+      .split(" ")
+      .map((name, i) =>
+        service(state.size + i, `${stack}_${name}`, { stack, hosts: i ? undefined : [`${stack}.example.com`] }),
+      )
+    addAll(state, "service", all)
+  }
+  return state
+}
+
 export function large(nodes = 1000, services = 5000): State {
   const next = random(7)
   const state: State = new Map()

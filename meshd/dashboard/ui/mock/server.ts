@@ -1,19 +1,19 @@
 // A development server for the page, without a cluster. It serves dist/ and a made-up cluster on 127.0.0.1:
 //
-//	npm run mock -- [small|large|empty|viewer|login]
+//	npm run mock -- [small|medium|large|empty|viewer|login]
 
 import { readFileSync } from "node:fs"
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http"
 import type { Service } from "../src/data/types"
-import { activityOf } from "./activity"
-import { empty, large, type State, small, tasksOf } from "./cluster"
+import { activityOf, requestsOf } from "./activity"
+import { empty, large, medium, type State, small, tasksOf } from "./cluster"
 import { events, inspect, logFrame, update } from "./docker"
 import { routesOf, usageOf, volumesOf } from "./reports"
 import { mergedLogs, stackReply } from "./stacks"
 
 const port = Number(process.env.PORT ?? 8090)
 const kind = process.argv[2] ?? "small"
-const state: State = kind === "large" ? large() : kind === "empty" ? empty() : small()
+const state: State = ({ medium, large, empty }[kind] ?? small)()
 const listeners = new Set<ServerResponse>()
 const session = { user: kind === "viewer" ? "guest" : "ann", role: kind === "viewer" ? "viewer" : "admin" }
 let signedIn = kind !== "login"
@@ -92,6 +92,8 @@ async function api(request: IncomingMessage, response: ServerResponse, path: str
     startStream(request, response, 5_000, () => send(response, "activity", activityOf(state)))
     return send(response, "activity", activityOf(state))
   }
+  if (path === "mesh/requests")
+    return json(response, requestsOf(state.get(`service/${params.get("service")}`) as Service))
   if (path === "mesh/http") return json(response, routesOf(state))
   if (path === "mesh/volumes") return json(response, volumesOf(state))
   if (path === "mesh/usage") return json(response, usageOf(state, params.get("service")))

@@ -23,8 +23,23 @@ export const plan: Plan = {
 
 const deploys: Deploy[] = [
   { Number: 4, Time: ago(4_000), Author: "", Changed: ["shop_api", "shop_db", "shop_web"] },
-  { Number: 5, Time: ago(300), Author: "ci", Changed: ["shop_api"], Unfinished: true, Diff: plan },
-  { Number: 6, Time: ago(12), Author: "ann@node1", Changed: ["shop_api", "shop_search"], Diff: plan },
+  {
+    Number: 5,
+    Time: ago(300),
+    Author: "ci",
+    Changed: ["shop_api"],
+    Result: "failed",
+    Why: "shop_api fails most requests",
+    Diff: plan,
+  },
+  {
+    Number: 6,
+    Time: ago(12),
+    Author: "ann@node1",
+    Result: "pending",
+    Changed: ["shop_api", "shop_search"],
+    Diff: plan,
+  },
 ]
 
 const idOf = (name: string) =>

@@ -29,6 +29,7 @@ func Suggest(ctx context.Context, c Cluster, own *connections.Recorder, name str
 	if err != nil {
 		return out, err
 	}
+	c = wholeCluster{c} // the user chooses among its own services, but their peers may be any
 	irrelevant := func(e connections.Entry) bool {
 		return !slices.ContainsFunc(services, func(s *store.Service) bool { return e.Involves(s.Spec.Name) })
 	}
@@ -83,6 +84,12 @@ func Suggest(ctx context.Context, c Cluster, own *connections.Recorder, name str
 	}
 	return out, nil
 }
+
+// wholeCluster is a cluster without the scope of a user.
+type wholeCluster struct{ Cluster }
+
+// Store implements Cluster.
+func (c wholeCluster) Store() *store.Store { return c.Cluster.Store().Whole() }
 
 // period returns the times of the first and the last connection since a time, or zero if there is none.
 func period(entries []connections.Entry, since time.Time) (first, last time.Time) {

@@ -10,9 +10,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/google/go-cmp/cmp"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/scope"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/meshd/report"
@@ -95,6 +98,16 @@ func (c cluster) suggest(t *testing.T, since time.Time) report.Suggestion {
 	return got
 }
 
+// ofStack is the cluster for a deployer of one stack.
+type ofStack struct {
+	cluster
+	stack string
+}
+
+func (c ofStack) Store() *store.Store {
+	return c.cluster.Store().Within(scope.Scope{User: access.User{Role: access.Deployer, Stacks: []string{c.stack}}})
+}
+
 func TestSuggest(t *testing.T) {
 	c := newCluster(t)
 	c.saw(worker, "shop_web", "shop_db:5432 shop_db:5433 shop_db:icmp pay.example:443 pay.example mx.example [2001:db8::1]:53/udp")
@@ -117,6 +130,15 @@ func TestSuggest(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, got.Services); diff != "" || len(got.Gaps) != 2 {
 		t.Error(diff, got.Gaps)
+	}
+	own, err := Suggest(t.Context(), ofStack{c, "shop"}, newRecord(t), "shop", time.Time{})
+	if diff := cmp.Diff(want, own.Services); diff != "" || err != nil {
+		t.Error("for a user of the stack:", diff, err)
+	}
+	for _, name := range []string{"shop", "shop_db"} {
+		if _, err := Suggest(t.Context(), ofStack{c, "ops"}, newRecord(t), name, time.Time{}); !errdefs.IsNotFound(err) {
+			t.Errorf("%s for a user of another stack: got %v, want it not found", name, err)
+		}
 	}
 	for name, want := range map[string]string{"ops": "audit mode", "ops_backup": "audit mode", "typo": "no stack or service"} {
 		if _, err := Suggest(t.Context(), c, newRecord(t), name, time.Time{}); err == nil || !strings.Contains(err.Error(), want) {

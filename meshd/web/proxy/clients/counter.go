@@ -43,8 +43,7 @@ func NewCounter() *Counter {
 	return &Counter{open: map[netip.Addr]int{}, streams: map[netip.Addr]int{}}
 }
 
-// Track implements http.Server.ConnState. It closes new connections from a client that has too many. An upgraded connection, such
-// as a WebSocket, counts until its request ends.
+// Track implements http.Server.ConnState. It closes new connections from a client that has too many.
 func (c *Counter) Track(conn net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:

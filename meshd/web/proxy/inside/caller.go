@@ -44,7 +44,7 @@ type Config struct {
 	ErrorLog *log.Logger
 }
 
-// Caller has the sockets in one namespace. Only Dial may be called concurrently.
+// Caller has the sockets in one namespace. Only Dial, Probe and Blocked may be called concurrently.
 type Caller struct {
 	Listeners []*net.TCPListener
 
@@ -54,6 +54,12 @@ type Caller struct {
 	limit   int64
 	open    atomic.Int64 // listeners and connections
 	dialed  sync.Map     // has the connections of Dial by their ends
+
+	closed      []netip.AddrPort // as last passed to SetClosed
+	closedKnown bool             // whether the namespace has them
+	opened      time.Time
+	checked     time.Time // when the firewall was last checked
+	blocked     atomic.Bool
 
 	mu    sync.Mutex
 	ports map[netip.AddrPort]*port
@@ -78,7 +84,7 @@ func Open(path string, cfg Config) (*Caller, error) {
 		return nil, err
 	}
 	const share = 4 // each connection may need a second one to a task
-	return &Caller{cfg: cfg, ns: ns, limit: int64(min(MaxCalls, files.Cur/share)), ports: map[netip.AddrPort]*port{}}, nil
+	return &Caller{cfg: cfg, ns: ns, limit: int64(min(MaxCalls, files.Cur/share)), ports: map[netip.AddrPort]*port{}, opened: time.Now(), checked: time.Now()}, nil
 }
 
 // Listen opens the listeners that calls to the destinations need, unless they are open.
@@ -100,6 +106,7 @@ func (c *Caller) Listen(calls []netip.AddrPort) error {
 		}
 		c.Adopt(l.(*net.TCPListener))
 	}
+	c.checkFirewall(calls)
 	return nil
 }
 
@@ -174,7 +181,7 @@ func (c *Caller) server(to netip.AddrPort) *http.Server {
 			MaxConcurrentStreams: MaxCalls, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connectionWindow,
 		},
 		ConnState: func(_ net.Conn, state http.ConnState) {
-			if state == http.StateClosed || state == http.StateHijacked {
+			if state == http.StateClosed {
 				c.open.Add(-1)
 			}
 		},
@@ -202,14 +209,23 @@ func (c *Caller) Retire(wanted []netip.AddrPort, after time.Duration) {
 		if slices.Contains(wanted, to) {
 			p.lastUsed = time.Now()
 		} else if time.Since(p.lastUsed) >= after {
-			delete(c.ports, to)
-			p.queue.Close()
-			for conn := range p.silent.Range {
-				conn.(net.Conn).Close()
-			}
-			go func() { _ = p.server.Shutdown(context.Background()) }()
+			c.retire(to)
 		}
 	}
+}
+
+// retire ends the connections to a destination. c.mu must be held.
+func (c *Caller) retire(to netip.AddrPort) {
+	p := c.ports[to]
+	if p == nil {
+		return
+	}
+	delete(c.ports, to)
+	p.queue.Close()
+	for conn := range p.silent.Range {
+		conn.(net.Conn).Close()
+	}
+	go func() { _ = p.server.Shutdown(context.Background()) }()
 }
 
 // Release frees the namespace if no listener or connection is left, and reports whether it did.

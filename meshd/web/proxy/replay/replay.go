@@ -18,18 +18,7 @@ var ErrUnsent = errors.New("the task has not accepted the request")
 
 // Unsent reports whether an error of a transport means that the task has not processed the request.
 func Unsent(err error) bool {
-	text := err.Error() // net/http does not export these errors
-	return errors.Is(err, ErrUnsent) || strings.HasSuffix(text, "server closed idle connection") || strings.HasSuffix(text, "conn could not be established")
-}
-
-// HideKeys changes the case of the headers with which net/http repeats a request of any method. The task may not honour them.
-func HideKeys(h http.Header) {
-	for _, name := range [...]string{"Idempotency-Key", "X-Idempotency-Key"} {
-		if values, ok := h[name]; ok {
-			delete(h, name)
-			h[strings.ToLower(name)] = values
-		}
-	}
+	return errors.Is(err, ErrUnsent) || strings.HasSuffix(err.Error(), "conn could not be established") // package http2 does not export it
 }
 
 // Body keeps the beginning of a body. A goroutine reads that part, so that an attempt can end while the client is silent.
@@ -39,8 +28,8 @@ type Body struct {
 	Interrupt bool
 	// Limit is about how many bytes are kept.
 	Limit int
-	// Trailer is passed on at the end of From. It may be nil.
-	Trailer http.Header
+	// Trailer returns the fields to pass on at the end of From. It may be nil.
+	Trailer func() http.Header
 
 	mu       sync.Mutex
 	changed  sync.Cond
@@ -60,13 +49,15 @@ func (b *Body) Attach(r *http.Request) *http.Request {
 		return nil
 	}
 	if b.changed.L == nil {
-		b.changed.L, b.declared = &b.mu, r.Trailer.Clone()
+		if b.changed.L = &b.mu; b.Trailer != nil {
+			b.declared = b.Trailer().Clone()
+		}
 	}
 	b.changed.Broadcast()
 	out := *r
 	b.holder = &attempt{Body: b, trailer: b.declared.Clone()}
 	out.Body, out.Trailer = b.holder, b.holder.trailer
-	// A transport asks for the body again if it knows that the request was not processed. See also HideKeys.
+	// A transport asks for the body again if it knows that the request was not processed.
 	out.GetBody = func() (io.ReadCloser, error) { return nil, ErrUnsent }
 	return &out
 }
@@ -83,7 +74,7 @@ func (b *Body) fill() {
 	defer b.mu.Unlock()
 	for b.err == nil && len(b.kept) < b.Limit {
 		if len(b.kept) == cap(b.kept) {
-			b.kept = slices.Grow(b.kept, max(512, len(b.kept)))
+			b.kept = slices.Grow(b.kept, max(128, len(b.kept)))
 		}
 		free := b.kept[len(b.kept):cap(b.kept)]
 		b.changed.Broadcast()
@@ -109,7 +100,7 @@ func (a *attempt) Read(into []byte) (int, error) {
 		n, err = a.From.Read(into)
 	}
 	if errors.Is(err, io.EOF) && a.trailer != nil {
-		maps.Copy(a.trailer, a.Trailer)
+		maps.Copy(a.trailer, a.Trailer())
 	}
 	return n, err
 }

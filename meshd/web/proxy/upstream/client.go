@@ -1,15 +1,15 @@
-// Package upstream sends fully buffered requests to a task over HTTP/1.1. http.Transport passes each request and response through two
-// goroutines per connection; without them, a small response takes 56 µs of CPU time instead of 96. The proxy uses http.Transport
-// for all other requests.
+// Package upstream sends requests to a task over HTTP/1.1.
 //
 // This package is internal to meshd. Other modules should not import it.
+//
+// http.Transport rewrites the names of fields, and gives a request whichever connection is idle. It also passes each request and
+// response through two goroutines per connection; without them, a small response takes 56 µs of CPU time instead of 96.
 package upstream
 
 import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -30,6 +30,10 @@ const (
 )
 
 // Client has the connections to one port of a task.
+//
+// A task may close an idle connection at any moment, and nobody can tell whether it has run a request that crossed the close. So a request
+// that must not be repeated takes no greater risk than without the proxy: it gets the connection that its own client has used last, or a
+// new one.
 type Client struct {
 	Dial    func(context.Context) (net.Conn, error)
 	Timeout time.Duration // response header timeout, or zero for none
@@ -39,62 +43,93 @@ type Client struct {
 	ended bool          // if set, connections are no longer pooled
 }
 
-// Message is a serialized request to a task, including its body.
+// Message is a serialized request to a task.
 type Message struct {
-	Text  []byte
-	Early func(status int, h http.Header) // called for each 1xx response
+	Text   []byte
+	Upload *Upload // nil if Text includes the body
+	// Upgrade is whether the request asks for another protocol. The body of a response with status 101 is a *Tunnel.
+	Upgrade bool
+	// From is the client's connection, or nil if it cannot be closed to report a stale connection, as with HTTP/2.
+	From *http1.Peer
+	// Early is called for each 1xx response. It may be nil.
+	Early func(status int, h http.Header, head http1.Head)
+	// Response is set to the head of the final response.
+	Response http1.Head
 }
 
-// errStale means that the task closed the connection without responding, typically because it had been idle.
-var errStale = errors.New("the task has closed the connection")
+// Serialize returns the message for a request of the proxy itself, which has no body.
+func Serialize(r *http.Request) (*Message, error) {
+	var text bytes.Buffer
+	err := r.Write(&text)
+	return &Message{Text: text.Bytes()}, err
+}
 
-// RoundTrip sends a request and returns once the response header has arrived. If a connection is stale, a safe request gets a new one.
-// It does not try the other idle ones, since the request itself may be what breaks them.
+// ErrStale means that a task has closed a connection that had been idle, instead of responding.
+var ErrStale = errors.New("the task has closed a kept connection")
+
+// errClosed means that the task closed the connection without responding.
+var errClosed = errors.New("the task has closed the connection")
+
+// RoundTrip sends a request and returns once the response header has arrived. If a connection is stale, a repeatable request gets a new
+// one. It does not try the other idle ones, since the request itself may be what breaks them.
 func (c *Client) RoundTrip(r *http.Request, m *Message) (*http.Response, error) {
-	if conn := c.reuse(r); conn != nil {
-		if res, err := c.try(conn, r, m); !errors.Is(err, errStale) || !SafeMethod(r.Method) {
+	if conn := c.reuse(m.From, Repeatable(r)); conn != nil {
+		res, err := c.try(conn, r, m)
+		if !errors.Is(err, errClosed) || m.From.HalfClosed() {
 			return res, err
+		}
+		if !Repeatable(r) {
+			return nil, ErrStale
 		}
 	}
 	raw, err := c.Dial(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	conn, err := newClientConn(raw)
-	if err != nil {
-		raw.Close()
-		return nil, err
-	}
-	return c.try(conn, r, m)
+	return c.try(newClientConn(raw), r, m)
 }
 
-// SafeMethod reports whether requests with a method have no side effects, so that they can be retried.
+// SafeMethod reports whether requests with a method have no side effects.
 func SafeMethod(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
 
+// Repeatable reports whether a request may be sent again although a task may have run it.
+func Repeatable(r *http.Request) bool { return r.ContentLength == 0 && SafeMethod(r.Method) }
+
 // reuse returns an idle connection, or nil.
-func (c *Client) reuse(r *http.Request) *clientConn {
-	for conn := c.take(); conn != nil; conn = c.take() {
-		// A request that cannot be retried needs a connection that is verified to be open.
-		if time.Since(conn.free) < ReuseTime && (SafeMethod(r.Method) || conn.open()) {
+func (c *Client) reuse(from *http1.Peer, repeatable bool) *clientConn {
+	for {
+		conn, own := c.take(from, repeatable)
+		if conn == nil || time.Since(conn.free) < ReuseTime && (repeatable || own && conn.open()) {
 			return conn
 		}
-		conn.Close()
+		if conn.hangUp(); !repeatable {
+			return nil
+		}
 	}
-	return nil
 }
 
-func (c *Client) take() *clientConn {
+// take removes the client's own connection from the pool, or else another one. For a request that is not repeatable, that is one whose
+// client has gone. It makes room for the new connection, so that clients with a single request do not fill the pool.
+func (c *Client) take(from *http1.Peer, repeatable bool) (conn *clientConn, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	last := len(c.idle) - 1
-	if last < 0 {
-		return nil
+	i := -1
+	if from != nil {
+		i = slices.IndexFunc(c.idle, func(conn *clientConn) bool { return conn.from == from })
 	}
-	conn := c.idle[last]
-	c.idle = c.idle[:last]
-	return conn
+	if own = i >= 0; !own && repeatable {
+		i = len(c.idle) - 1
+	} else if !own {
+		i = slices.IndexFunc(c.idle, func(conn *clientConn) bool { return conn.from.Closed() })
+	}
+	if i < 0 {
+		return nil, false
+	}
+	conn = c.idle[i]
+	c.idle = slices.Delete(c.idle, i, i+1)
+	return conn, own
 }
 
 // put returns a connection to the idle pool.
@@ -103,7 +138,7 @@ func (c *Client) put(conn *clientConn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ended || len(c.idle) >= MaxIdle || conn.r.Buffered() > 0 { // buffered data is unsolicited
-		conn.Close()
+		conn.hangUp()
 		return
 	}
 	c.idle = append(c.idle, conn)
@@ -115,7 +150,7 @@ func (c *Client) Clean() {
 	defer c.mu.Unlock()
 	old := 0
 	for old < len(c.idle) && time.Since(c.idle[old].free) > ReuseTime {
-		c.idle[old].Close()
+		c.idle[old].hangUp()
 		old++
 	}
 	c.idle = slices.Delete(c.idle, 0, old)
@@ -126,98 +161,43 @@ func (c *Client) End() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, conn := range c.idle {
-		conn.Close()
+		conn.hangUp()
 	}
 	c.idle, c.ended = nil, true
 }
 
 // try sends a request on conn. The connection returns to the pool when the response body has been read.
 func (c *Client) try(conn *clientConn, r *http.Request, m *Message) (*http.Response, error) {
-	conn.begin(r.Context(), c.Timeout)
+	conn.begin(r.Context(), c.Timeout, m)
 	res, err := conn.exchange(r, m)
 	if err != nil {
 		if conn.end(); r.Context().Err() != nil {
 			err = context.Cause(r.Context())
 		}
 		conn.Close()
-		return nil, err
+		return nil, m.Upload.explain(err)
 	}
-	body := &Body{ReadCloser: res.Body, client: c, conn: conn, reuse: !res.Close}
-	if _, whole := res.Body.(*http1.Body); whole || res.Body == http.NoBody {
-		body.end(true)
-	} else {
-		res.Body = body
-	}
+	c.attachBody(conn, res, m)
 	return res, nil
 }
 
-// Body is a response body that releases its connection for reuse at EOF.
-type Body struct {
-	io.ReadCloser
-	client *Client
-	conn   *clientConn
-	reuse  bool
-	ended  bool
-	// Release is called before the connection serves another request. It may be nil.
-	Release func()
-}
-
-// Read implements io.Reader.
-func (b *Body) Read(into []byte) (int, error) {
-	if b.ended {
-		return 0, io.EOF
-	}
-	n, err := b.ReadCloser.Read(into)
-	if err != nil {
-		b.end(err == io.EOF)
-	}
-	return n, err
-}
-
-// Close implements io.Closer.
-func (b *Body) Close() error {
-	b.end(false)
-	return nil
-}
-
-// Abort closes the connection. Any goroutine may call it until Release is called.
-func (b *Body) Abort() { b.conn.Close() }
-
-// Buffered returns the number of bytes that have arrived and were not read yet.
-func (b *Body) Buffered() int { return b.conn.r.Buffered() }
-
-// SpliceTo splices a body of known length to the client.
-func (b *Body) SpliceTo(to io.ReaderFrom, length int64) (int64, error) {
-	b.conn.watch()
-	n, err := to.ReadFrom(io.LimitReader(b.ReadCloser, int64(b.conn.r.Buffered()))) // the part that arrived with the header
-	if err != nil {
-		return n, err
-	}
-	moved, err := to.ReadFrom(io.LimitReader(b.conn.Conn, length-n))
-	if n += moved; err == nil && n < length {
-		err = io.ErrUnexpectedEOF
-	}
-	b.end(err == nil)
-	return n, err
-}
-
-// Complete reports whether the last chunk of the body is buffered, so that reading the rest does not block.
-func (b *Body) Complete() bool {
-	there, _ := b.conn.r.Peek(b.conn.r.Buffered())
-	return bytes.HasSuffix(there, []byte("0\r\n\r\n"))
-}
-
-func (b *Body) end(complete bool) {
-	if b.ended {
+func (c *Client) attachBody(conn *clientConn, res *http.Response, m *Message) {
+	if res.StatusCode == http.StatusSwitchingProtocols {
+		conn.end()
+		res.Body = &Tunnel{conn}
 		return
 	}
-	b.ended = true
-	if b.Release != nil {
-		b.Release()
+	b := Body{client: c, conn: conn, response: res, length: res.ContentLength, upload: m.Upload, keep: !res.Close}
+	if res.Body == http.NoBody {
+		b.length = 0
 	}
-	if b.conn.end() && complete && b.reuse {
-		b.client.put(b.conn)
-	} else {
-		b.conn.Close()
+	if m.Upload != nil || b.length < 0 || b.length > int64(conn.r.Buffered()) {
+		b.Stream = http1.NewStream(conn.r, b.length, b.length < 0 && len(res.TransferEncoding) > 0)
+		res.Body = new(b)
+		return
 	}
+	if b.length > 0 {
+		res.Body = http1.TakeBody(conn.r, b.length)
+	}
+	b.end(true)
 }

@@ -3,31 +3,39 @@ package upstream
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
-	"math"
 	"net"
 	"net/http"
 	"os"
 	"runtime"
+	"sync"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/web/http1"
 )
 
 // clientConn is a connection to a task. It watches for request cancellation only when a read would block, because a small
 // response has often arrived by the time it is read.
 type clientConn struct {
-	net.Conn
-	socket syscall.RawConn
-	left   io.LimitedReader // limits the size of response headers
-	r      *bufio.Reader
-	free   time.Time // when it became idle
+	net.Conn // socket, or a *tls.Conn above it
+	socket   *net.TCPConn
+	raw      syscall.RawConn
+	r        *bufio.Reader
+	from     *http1.Peer // the client that has used it last, or nil
+	free     time.Time   // when it became idle
 
-	request context.Context // context of the current request
-	timeout time.Duration   // response header timeout, or zero for none
-	unwatch func() bool     // nil if the request is not watched
+	request    context.Context // context of the current request
+	uploads    bool            // whether the request is watched before it has been sent
+	unwatch    func() bool     // nil if the request is not watched
+	beforeWait func()          // nil if there is nothing to do
+
+	mu      sync.Mutex
+	timeout time.Duration // response header timeout; zero for none, and once the header has arrived
 
 	into    []byte // for receive, which sets read and err
 	read    int
@@ -37,49 +45,85 @@ type clientConn struct {
 
 const connBuffer = 4 << 10
 
-func newClientConn(conn net.Conn) (*clientConn, error) {
-	socket, err := conn.(syscall.Conn).SyscallConn()
-	if err != nil {
-		return nil, err
+func newClientConn(conn net.Conn) *clientConn {
+	c := &clientConn{Conn: conn}
+	if encrypted, ok := conn.(*tls.Conn); ok {
+		conn = encrypted.NetConn()
 	}
-	c := &clientConn{Conn: conn, socket: socket}
-	c.left.R, c.receive = c, c.readSocket
-	c.r = bufio.NewReaderSize(&c.left, connBuffer)
-	return c, nil
+	c.socket = conn.(*net.TCPConn)
+	c.raw, _ = c.socket.SyscallConn() // fails only for a nil *net.TCPConn
+	c.receive, c.r = c.readSocket, bufio.NewReaderSize(c, connBuffer)
+	return c
+}
+
+// hangUp closes a connection that has nothing left to deliver. The task reads an ordinary end. The reset that follows frees the local
+// port at once; a minute of TIME_WAIT would allow only 470 new connections a second.
+func (c *clientConn) hangUp() {
+	_ = http1.CloseWrite(c.Conn)
+	_ = c.socket.CloseWrite()
+	_ = c.socket.SetLinger(0)
+	c.socket.Close()
 }
 
 // begin is called before a request is sent, and end after its response.
-func (c *clientConn) begin(request context.Context, timeout time.Duration) {
-	c.request, c.timeout = request, timeout
+func (c *clientConn) begin(request context.Context, timeout time.Duration, m *Message) {
+	c.request, c.timeout, c.from, c.uploads = request, timeout, m.From, m.Upload != nil
 }
 
-// end reports whether the connection can be reused. It cannot if the request was cancelled, because its deadline may be about to
-// change.
+// end reports whether the connection can be reused. It cannot if the request was cancelled.
 func (c *clientConn) end() bool {
-	c.request = nil
+	c.request, c.beforeWait = nil, nil
 	if c.unwatch == nil {
 		return true
 	}
+	c.from.OnHalfClose(nil)
 	watched := c.unwatch()
 	c.unwatch = nil
-	return watched
+	return watched && !c.from.HalfClosed()
 }
 
-// watch makes reads and writes fail when the request is cancelled or the response header times out.
+// watch makes reads and writes fail when the request is cancelled.
 func (c *clientConn) watch() {
 	if c.unwatch != nil || c.request == nil {
 		return
 	}
+	c.unwatch = context.AfterFunc(c.request, func() { c.socket.Close() })
+	if !c.uploads {
+		c.sent()
+	}
+}
+
+// sent is called when the whole request has been sent. It starts the timeout, and lets the task know when the client stops sending.
+func (c *clientConn) sent() {
+	c.from.OnHalfClose(func() { _ = http1.CloseWrite(c.Conn) })
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.timeout > 0 {
 		_ = c.SetReadDeadline(time.Now().Add(c.timeout))
 	}
-	c.unwatch = context.AfterFunc(c.request, func() { c.SetDeadline(time.Unix(1, 0)) })
+}
+
+// answered stops the timeout.
+func (c *clientConn) answered() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.timeout > 0 && c.unwatch != nil {
+		_ = c.SetReadDeadline(time.Time{})
+	}
+	c.timeout = 0
 }
 
 // Read implements io.Reader.
 func (c *clientConn) Read(into []byte) (int, error) {
+	if c.beforeWait != nil {
+		c.beforeWait()
+	}
+	if c.Conn != net.Conn(c.socket) {
+		c.watch()
+		return c.Conn.Read(into)
+	}
 	c.into = into
-	err := c.socket.Read(c.receive)
+	err := c.raw.Read(c.receive)
 	c.into = nil
 	if err != nil {
 		return 0, err
@@ -90,7 +134,7 @@ func (c *clientConn) Read(into []byte) (int, error) {
 	return c.read, c.err
 }
 
-// readSocket is the callback for socket.Read. If the read would block, it returns false, and the runtime waits and calls it again.
+// readSocket is the callback for raw.Read. If the read would block, it returns false, and the runtime waits and calls it again.
 func (c *clientConn) readSocket(fd uintptr) bool {
 	n, err := unix.Read(int(fd), c.into)
 	for errors.Is(err, unix.EINTR) {
@@ -107,7 +151,7 @@ func (c *clientConn) readSocket(fd uintptr) bool {
 // open reports whether the peer has neither closed the connection nor sent anything.
 func (c *clientConn) open() bool {
 	quiet := false
-	err := c.socket.Read(func(fd uintptr) bool {
+	err := c.raw.Read(func(fd uintptr) bool {
 		_, _, rerr := unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		quiet = errors.Is(rerr, unix.EAGAIN)
 		return true
@@ -117,48 +161,29 @@ func (c *clientConn) open() bool {
 
 // exchange sends a request and reads the response header.
 func (c *clientConn) exchange(r *http.Request, m *Message) (*http.Response, error) {
-	if len(m.Text) > connBuffer {
-		c.watch() // the write may block
+	if len(m.Text) > connBuffer || c.uploads { // the write may block
+		c.uploads = true
+		c.watch()
 	}
 	if _, err := c.Write(m.Text); err != nil {
-		return nil, errors.Join(errStale, err)
+		return nil, errors.Join(errClosed, err)
 	}
-	c.left.N = MaxResponseHeader
+	if u := m.Upload; u != nil {
+		u.done = make(chan struct{})
+		go u.run(c, c.sent)
+	} else if c.uploads {
+		c.sent()
+	}
 	runtime.Gosched() // under load, the response arrives while other goroutines run, and one system call is enough to read it
 	if _, err := c.r.Peek(1); err != nil {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return nil, err
 		}
-		return nil, errors.Join(errStale, err)
+		return nil, errors.Join(errClosed, err)
 	}
-	res, err := c.response(r, m)
-	if err != nil {
-		return nil, err
+	res, err := readResponse(c.r, r, m)
+	if c.answered(); m.Upload != nil {
+		m.Upload.early = !m.Upload.read.Load()
 	}
-	c.left.N = math.MaxInt64
-	if c.timeout > 0 {
-		c.timeout = 0
-		if c.unwatch != nil {
-			_ = c.SetReadDeadline(time.Time{})
-			return res, r.Context().Err() // the line above may have cleared the deadline set by a cancellation
-		}
-	}
-	return res, nil
-}
-
-// response reads the header of the final response, and passes on any 1xx responses before it.
-func (c *clientConn) response(r *http.Request, m *Message) (*http.Response, error) {
-	if res := readWhole(c.r, r.Method); res != nil {
-		return res, nil
-	}
-	for {
-		res, err := http.ReadResponse(c.r, r)
-		if err != nil || res.StatusCode >= http.StatusOK {
-			return res, err
-		}
-		if res.StatusCode == http.StatusSwitchingProtocols {
-			return nil, errors.New("the task switches to a protocol that nobody asked for")
-		}
-		m.Early(res.StatusCode, res.Header)
-	}
+	return res, err
 }

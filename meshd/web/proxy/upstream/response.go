@@ -2,7 +2,8 @@ package upstream
 
 import (
 	"bufio"
-	"bytes"
+	"errors"
+	"fmt"
 	"net/http"
 	"net/textproto"
 	"strconv"
@@ -13,30 +14,54 @@ import (
 	"github.com/meshd/meshd/meshd/web/http1"
 )
 
-// readWhole is the fast path for parsing a response that is fully buffered and needs no special handling. For any other response
-// it consumes nothing and returns nil. The caller then falls back to net/http, which takes twice the CPU time.
-func readWhole(from *bufio.Reader, method string) *http.Response {
-	const end = "\r\n\r\n"
-	buffered, _ := from.Peek(from.Buffered())
-	head := bytes.Index(buffered, []byte(end)) + len(end)
-	if head < len(end) || method == http.MethodHead {
-		return nil
+// readResponse reads the head of the final response, and passes on any 1xx responses before it. The body is http.NoBody if none follows,
+// and must otherwise be replaced.
+func readResponse(from *bufio.Reader, r *http.Request, m *Message) (*http.Response, error) {
+	const version = "HTTP/"
+	for {
+		if first, _ := from.Peek(min(from.Buffered(), len(version))); !strings.HasPrefix(version, string(first)) {
+			return nil, errors.New("malformed HTTP response") // another protocol may never send an empty line
+		}
+		head, err := http1.ReadHead(from, MaxResponseHeader)
+		if err != nil {
+			return nil, fmt.Errorf("read the response: %w", err)
+		}
+		res := parseUsual(head, r.Method)
+		if res == nil {
+			if res, err = http1.Parse(head, func(from *bufio.Reader) (*http.Response, error) { return http.ReadResponse(from, r) }); err != nil {
+				return nil, err
+			}
+			head.Correct(res.Header)
+		}
+		switch switches := res.StatusCode == http.StatusSwitchingProtocols; {
+		case switches && !m.Upgrade || res.StatusCode < http.StatusContinue:
+			return nil, fmt.Errorf("the task responds with status %d, which nobody asked for", res.StatusCode)
+		case switches || res.StatusCode >= http.StatusOK:
+			m.Response = head
+			return res, nil
+		case m.Early != nil:
+			m.Early(res.StatusCode, res.Header, head)
+		}
 	}
-	first, lines, _ := strings.Cut(string(buffered[:head-len("\r\n")]), "\r\n")
+}
+
+// parseUsual is the fast path for a response with a length that needs no special handling. For any other response it returns nil. The
+// caller then falls back to net/http, which takes twice the CPU time.
+func parseUsual(head http1.Head, method string) *http.Response {
+	text, ok := strings.CutSuffix(string(head), "\r\n")
+	first, lines, _ := strings.Cut(text, "\r\n")
 	status := statusOf(first)
-	if status < http.StatusOK || status == http.StatusNoContent || status == http.StatusNotModified {
+	if !ok || method == http.MethodHead || status < http.StatusOK || status == http.StatusNoContent || status == http.StatusNotModified {
 		return nil
 	}
 	header, length := headerOf(lines)
-	if length < 0 || length > len(buffered)-head {
+	if length < 0 {
 		return nil
 	}
-	res := &http.Response{StatusCode: status, Header: header, ContentLength: int64(length), Body: http.NoBody}
-	if length > 0 {
-		body := bytes.Clone(buffered[head : head+length])
-		res.Body = &http1.Body{Reader: *bytes.NewReader(body), Bytes: body}
+	res := &http.Response{StatusCode: status, Header: header, ContentLength: int64(length)}
+	if length == 0 {
+		res.Body = http.NoBody
 	}
-	_, _ = from.Discard(head + length)
 	return res
 }
 
@@ -78,7 +103,7 @@ func headerOf(lines string) (http.Header, int) {
 			if !strings.EqualFold(value, "keep-alive") {
 				return nil, -1
 			}
-		case "Transfer-Encoding", "Trailer", "Pragma":
+		case "Transfer-Encoding", "Trailer":
 			return nil, -1
 		}
 		if before, has := header[name]; has {

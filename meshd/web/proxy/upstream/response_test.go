@@ -2,14 +2,15 @@ package upstream
 
 import (
 	"bufio"
-	"io"
 	"net/http"
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/meshd/web/http1"
 )
 
-// FuzzResponses compares readWhole with http.ReadResponse.
+// FuzzResponses compares parseUsual with http.ReadResponse.
 func FuzzResponses(f *testing.F) {
 	const ok = "HTTP/1.1 200 OK\r\n"
 	for _, text := range []string{
@@ -24,37 +25,29 @@ func FuzzResponses(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if len(text) > connBuffer {
+		head, err := http1.ReadHead(bufio.NewReader(strings.NewReader(text)), MaxResponseHeader)
+		got := parseUsual(head, http.MethodGet)
+		if err != nil || got == nil {
 			return
 		}
-		from := bufio.NewReaderSize(strings.NewReader(text), connBuffer)
-		_, _ = from.Peek(1)
-		got := readWhole(from, http.MethodGet)
-		if got == nil {
-			if from.Buffered() != len(text) {
-				t.Errorf("%q: a part was read, and nothing is returned", text)
-			}
-			return
-		}
-		standard := bufio.NewReaderSize(strings.NewReader(text), connBuffer)
+		rest := strings.NewReader(text)
+		standard := bufio.NewReader(rest)
 		want, err := http.ReadResponse(standard, nil)
 		if err != nil {
 			t.Fatalf("%q: %v, but net/http says %v", text, got, err)
 		}
-		gotBody, _ := io.ReadAll(got.Body)
-		wantBody, err := io.ReadAll(want.Body)
-		if got.StatusCode != want.StatusCode || !reflect.DeepEqual(got.Header, want.Header) || got.ContentLength != want.ContentLength || want.Close || string(gotBody) != string(wantBody) || err != nil || from.Buffered() != standard.Buffered() {
-			t.Errorf("%q:\n%v %q, want\n%v %q %v", text, got, gotBody, want, wantBody, err)
+		head.Correct(want.Header)
+		if got.StatusCode != want.StatusCode || !reflect.DeepEqual(got.Header, want.Header) || got.ContentLength != want.ContentLength || want.Close ||
+			len(head)+standard.Buffered()+rest.Len() != len(text) {
+			t.Errorf("%q:\n%v, want\n%v", text, got, want)
 		}
 	})
 }
 
 // Ordinary responses take the fast path.
-func TestBufferedResponse(t *testing.T) {
-	const text = "HTTP/1.1 200 OK\r\nDate: Thu, 24 Dec 2026 18:00:00 GMT\r\nConnection: keep-alive\r\ncontent-length: 2\r\n\r\nok"
-	from := bufio.NewReader(strings.NewReader(text))
-	_, _ = from.Peek(1)
-	if res := readWhole(from, http.MethodGet); res == nil || res.StatusCode != http.StatusOK || res.Header.Get("Content-Length") != "2" {
+func TestUsualResponse(t *testing.T) {
+	const head = "HTTP/1.1 200 OK\r\nDate: Thu, 24 Dec 2026 18:00:00 GMT\r\nConnection: keep-alive\r\ncontent-length: 2\r\n\r\n"
+	if res := parseUsual(head, http.MethodGet); res == nil || res.StatusCode != http.StatusOK || res.Header.Get("Content-Length") != "2" {
 		t.Error(res)
 	}
 }

@@ -33,6 +33,8 @@ type Plan struct {
 	// Connect are the networks to add before the start, by engine network name. The first
 	// network is in Create. Engines before severalNetworks accept only one there.
 	Connect []Connection
+	// LogLimit is as in protocol.Assignment.
+	LogLimit int64
 }
 
 // For returns the plan for a task's container.
@@ -48,7 +50,7 @@ func For(t agent.Task) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
-	p := Plan{Create: client.ContainerCreateOptions{
+	p := Plan{LogLimit: t.LogLimit, Create: client.ContainerCreateOptions{
 		Name:       agent.Name(t.Task, t.ServiceName),
 		Config:     config(t, spec),
 		HostConfig: host,
@@ -60,6 +62,7 @@ func For(t agent.Task) (Plan, error) {
 	if err := p.network(t); err != nil {
 		return Plan{}, err
 	}
+	p.forProject(t)
 	return p, nil
 }
 

@@ -111,7 +111,7 @@ func (l *Launcher) Start(ctx context.Context, s Spec) (_ *Container, err error) 
 		}
 	}()
 	if s.Image == "" {
-		err = l.importEmpty(ctx, s.Name)
+		err = l.ImportEmpty(ctx, s.Name)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("create an empty image: %w", err)
@@ -146,8 +146,8 @@ func (l *Launcher) Start(ctx context.Context, s Spec) (_ *Container, err error) 
 	return h, err
 }
 
-// importEmpty creates an empty image, so that no registry is needed.
-func (l *Launcher) importEmpty(ctx context.Context, name string) error {
+// ImportEmpty creates an empty image, so that no registry is needed.
+func (l *Launcher) ImportEmpty(ctx context.Context, name string) error {
 	progress, err := l.Engine.API().ImageImport(ctx, client.ImageImportSource{Source: bytes.NewReader(make([]byte, emptyArchive)), SourceName: "-"}, name,
 		client.ImageImportOptions{Changes: []string{"LABEL " + Label + "=" + name}})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
@@ -30,6 +31,16 @@ type Listening struct {
 // sharesKernel matches the runtimes whose sockets the node's kernel has, unlike those of gVisor and Kata.
 var sharesKernel = regexp.MustCompile(`^$|runc|crun|nvidia|youki`)
 
+func mayForward(host *container.HostConfig) bool {
+	return host.Privileged ||
+		slices.ContainsFunc(host.CapAdd, func(c string) bool { return c == "ALL" || strings.HasSuffix(c, "NET_ADMIN") })
+}
+
+// ServesBySockets reports whether the sockets that the node sees of a container tell which ports it serves.
+func ServesBySockets(host *container.HostConfig) bool {
+	return sharesKernel.MatchString(host.Runtime) && !mayForward(host)
+}
+
 // Inspect returns the sockets and interfaces of a running container.
 func Inspect(ctx context.Context, e *engine.Client, id string) (Listening, error) {
 	l := Listening{Devices: map[netip.Addr]int{}, Names: map[int]string{}}
@@ -45,7 +56,7 @@ func Inspect(ctx context.Context, e *engine.Client, id string) (Listening, error
 	}
 	started, _ := time.Parse(time.RFC3339Nano, state.StartedAt) // otherwise it counts as old
 	l.Age = time.Since(started)
-	l.MayForward = host.Privileged || slices.ContainsFunc(host.CapAdd, func(c string) bool { return c == "ALL" || strings.HasSuffix(c, "NET_ADMIN") })
+	l.MayForward = mayForward(host)
 	err = inNetworkOf(fmt.Sprintf("/proc/%d", state.Pid), l.read)
 	return l, err
 }

@@ -55,6 +55,57 @@ func serves(all []sockdiag.Listener, named, exposed []uint16) (likely, certain b
 	return len(all) > 0, len(all) > 0 && len(exposed) == 0 || slices.ContainsFunc(exposed, open)
 }
 
+// Listens reports whether a container has a TCP socket that others can connect to.
+func Listens(pid int) bool {
+	yes, _ := listens(pid) // false after an error
+	return yes
+}
+
+// Deaf reports whether a container is known to have no such socket.
+func Deaf(pid int) bool {
+	yes, err := listens(pid)
+	return !yes && err == nil
+}
+
+func listens(pid int) (bool, error) {
+	d, err := openDiag("/proc", pid)
+	if err != nil {
+		return false, err
+	}
+	defer d.Close()
+	all, err := d.Listeners()
+	likely, _ := serves(all, nil, nil)
+	return likely, err
+}
+
+// HasClients reports whether others have TCP connections to the ports on which a container listens.
+func HasClients(pid int) bool {
+	d, err := openDiag("/proc", pid)
+	if err != nil {
+		return false
+	}
+	defer d.Close()
+	ports, _ := d.Listeners() // none after an error
+	all, _ := d.Sockets()
+	return slices.ContainsFunc(all, func(s sockdiag.Socket) bool {
+		return s.Protocol == unix.IPPROTO_TCP && s.Remote.Port() != 0 && !s.Finished && s.Remote.Addr() != s.Local.Addr() &&
+			slices.ContainsFunc(ports, func(l sockdiag.Listener) bool { return l.Addr.Port() == s.Local.Port() })
+	})
+}
+
+// Initializes reports whether a container has the official image of a database, whose script has not yet become the real server.
+func Initializes(pid int) bool {
+	root := fmt.Sprintf("/proc/%d/root", pid)
+	if _, err := os.Lstat(root + "/docker-entrypoint-initdb.d"); err != nil {
+		return false
+	}
+	files, _ := filepath.Glob(root + "/proc/[0-9]*/cmdline") // the pattern is valid
+	return slices.ContainsFunc(files, func(file string) bool {
+		args := slices.DeleteFunc(strings.Split(head(file), "\x00"), func(arg string) bool { return strings.HasPrefix(arg, "-") })
+		return len(args) > 1 && strings.HasSuffix(args[0], "sh") && filepath.Base(args[1]) == "docker-entrypoint.sh"
+	}) && !Listens(pid)
+}
+
 // postgresStarts reports whether a container has a PostgreSQL that listens, but still refuses clients. Like pg_ctl, it reads the status from
 // the server's lock file. A connection would leave an error in the log, and the port is not known.
 func postgresStarts(process string) bool {

@@ -44,6 +44,15 @@ func (m *Manager) createLocal(ctx context.Context, n protocol.Network, name stri
 	return nil
 }
 
+// borrow returns the name of a network that tasks share with containers of Compose. meshd neither creates nor removes it.
+func (m *Manager) borrow(ctx context.Context, name string) (string, error) {
+	_, err := m.engine.API().NetworkInspect(ctx, name, client.NetworkInspectOptions{})
+	if errdefs.IsNotFound(err) {
+		return "", fmt.Errorf(`the engine no longer has the network %s: create it again with "docker network create"`, name)
+	}
+	return name, engine.Classify(err)
+}
+
 func localOptions(n protocol.Network) client.NetworkCreateOptions {
 	spec := n.Local
 	o := client.NetworkCreateOptions{

@@ -25,8 +25,10 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/agent/runner/nodeinfo"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -107,6 +109,9 @@ func (m *Manager) EnsureNetwork(ctx context.Context, n protocol.Network) error {
 
 // createNetwork finds or creates the engine's network and returns its name on the engine.
 func (m *Manager) createNetwork(ctx context.Context, n protocol.Network) (string, error) {
+	if n.Local != nil && n.Local.Labels[label.EngineNetwork] != "" {
+		return m.borrow(ctx, n.Local.Labels[label.EngineNetwork])
+	}
 	name, found, err := m.findNetwork(ctx, n)
 	if err != nil || found {
 		return name, err
@@ -207,8 +212,9 @@ func (m *Manager) removeFormer(ctx context.Context, n protocol.Network, former n
 	case err == nil, errdefs.IsNotFound(err):
 		return nil
 	case errdefs.IsPermissionDenied(err), errdefs.IsConflict(err):
-		return errdefs.ErrUnavailable.WithMessage(fmt.Sprintf("network %s conflicts with the removed network %s (%.12s), whose containers "+tasklife.NotExited+": %v",
-			n.Name, former.Name, former.Labels[netopt.Network], engine.Classify(err)))
+		return reasons.With(reasons.AwaitsStop, errdefs.ErrUnavailable.WithMessage(fmt.Sprintf(
+			"network %s conflicts with the removed network %s (%.12s), whose containers "+tasklife.NotExited+": %v",
+			n.Name, former.Name, former.Labels[netopt.Network], engine.Classify(err))))
 	}
 	return fmt.Errorf("cannot remove conflicting network %s of the removed cluster network %s: %w", former.Name, former.Labels[netopt.Network], engine.Classify(err))
 }

@@ -169,7 +169,7 @@ func describe(i system.Info, plugins []swarm.PluginDescription) swarm.NodeDescri
 	add(placement.VolumePlugin, i.Plugins.Volume)
 	// Overlay networks are provided by meshd, whatever plugins the engine has.
 	add("Network", append(slices.Clone(i.Plugins.Network), "overlay"))
-	d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.LocalNetworks), store.Plugin(feature.Routing))
+	d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.Compose), store.Plugin(feature.LocalNetworks), store.Plugin(feature.Routing))
 	for _, l := range label.All() {
 		if l.Needs.Plugin != "" {
 			d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(l.Needs))

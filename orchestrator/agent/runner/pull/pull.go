@@ -25,6 +25,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // Puller gets images into the engine.
@@ -94,10 +95,11 @@ func (p *Puller) WithImage(ctx context.Context, image string, t agent.Task, crea
 func (p *Puller) refreshImage(ctx context.Context, image string, t agent.Task) error {
 	const warning = tasklife.LocalImage + ", which may be outdated: "
 	if reason := p.outages.reason(image); reason != "" && p.hasImage(ctx, image) {
-		t.Notify(warning + reason)
+		t.Notify(reasons.LocalImage, warning+reason)
 		return nil
 	}
-	err := p.pulls.do(ctx, image+"\x00"+t.RegistryAuth, t.Notify, func(ctx context.Context, progress *pullProgress) error {
+	show := func(text string) { t.Notify(reasons.Pulling, text) }
+	err := p.pulls.do(ctx, image+"\x00"+t.RegistryAuth, show, func(ctx context.Context, progress *pullProgress) error {
 		return p.obtain(ctx, image, t.RegistryAuth, progress)
 	})
 	switch early, isEarly := errors.AsType[noManifest](err); {
@@ -108,7 +110,7 @@ func (p *Puller) refreshImage(ctx context.Context, image string, t agent.Task) e
 	case engine.Unreachable(err):
 		return engine.Classify(err)
 	case isEarly && (early.local || p.hasImage(ctx, image)):
-		t.Notify(warning + engine.ErrorText(err))
+		t.Notify(reasons.LocalImage, warning+engine.ErrorText(err))
 		return nil
 	}
 	return cmp.Or(ctx.Err(), pullError(image, t.RegistryAuth, err))

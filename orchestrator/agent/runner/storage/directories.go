@@ -1,11 +1,14 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -82,4 +85,12 @@ func rootOwns(o nodeinfo.Owners, path string) bool {
 	root, _, rootErr := o.OnHost(0, 0)
 	info, err := os.Stat(path)
 	return rootErr == nil && err == nil && int(info.Sys().(*syscall.Stat_t).Uid) == root
+}
+
+// CreateDirectory creates the source of a bind mount as the engine does, whatever the umask, unless the path exists.
+func CreateDirectory(path string) error {
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return cmp.Or(CreateDirectory(filepath.Dir(path)), os.MkdirAll(path, 0o755), os.Chmod(path, 0o755))
 }

@@ -3,6 +3,8 @@ package storage
 import (
 	"context"
 	"os"
+	"path"
+	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/container"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // Sharers implements agent.Runner.
@@ -21,7 +24,11 @@ func (st *Store) Sharers(ctx context.Context, id string) ([]agent.Sharer, error)
 	if err != nil {
 		return nil, engine.Classify(err)
 	}
-	list, err := st.Engine.Containers(ctx, engine.TaskFilter().Add("status", "created", "running", "paused", "restarting", "removing"))
+	filter, labels := engine.TaskFilter(), own.Container.Config.Labels
+	if labels[label.ComposeProject] != "" {
+		filter = client.Filters{}
+	}
+	list, err := st.Engine.Containers(ctx, filter.Add("status", "created", "running", "paused", "restarting", "removing"))
 	if err != nil {
 		return nil, err
 	}
@@ -40,9 +47,32 @@ func (st *Store) Sharers(ctx context.Context, id string) ([]agent.Sharer, error)
 		}
 		if is {
 			out = append(out, agent.Sharer{ID: c.ID, TaskID: c.Labels[engine.LabelTaskID], Name: c.Labels[engine.LabelTaskName], Data: data})
+		} else if isTwin(own.Container.Config, c) && len(c.Names) > 0 {
+			out = append(out, agent.Sharer{ID: c.ID, Name: c.Names[0][1:] + " of Docker Compose", Data: data})
 		}
 	}
-	return out, nil
+	return st.withLost(out, own.Container), nil
+}
+
+// withLost adds the sharers that run although the engine does not list them.
+func (st *Store) withLost(listed []agent.Sharer, own container.InspectResponse) []agent.Sharer {
+	for _, found := range st.processes.Range {
+		p := found.(process)
+		if p.ID == own.ID || slices.ContainsFunc(listed, func(s agent.Sharer) bool { return s.ID == p.ID }) {
+			continue
+		}
+		if data := sharedData(own.Mounts, p.Mounts); data != "" && p.lives() {
+			listed = append(listed, agent.Sharer{ID: p.ID, TaskID: p.TaskID, Name: p.Name, Data: data})
+		}
+	}
+	return listed
+}
+
+// isTwin reports whether Docker Compose runs the project of a task in a container, or its service under another project's name.
+func isTwin(task *container.Config, other container.Summary) bool {
+	same := func(key string) bool { return task.Labels[key] == other.Labels[key] }
+	program := func(image string) string { return strings.Split(path.Base(image), ":")[0] }
+	return other.Labels[label.ComposeOneOff] == "False" && (same(label.ComposeProject) || same(label.ComposeService) && program(task.Image) == program(other.Image))
 }
 
 // sharedData describes a volume or a directory that two containers can both write to, or returns "" if there is none.

@@ -33,6 +33,32 @@ type spared struct {
 	Replica string
 }
 
+// Empty reports whether the volume of a mount can be read, and has no entry.
+func Empty(m container.MountPoint) bool {
+	_, err := os.Stat(m.Source)
+	return err == nil && m.Driver == "local" && !HasData(m.Source)
+}
+
+// SpareIfFilled makes an empty anonymous volume outlive its container if it gets data, as it may while its task falls asleep. It returns
+// false if the volume is not empty, if an earlier task of the service has filled its own, or if it cannot promise that.
+func (st *Store) SpareIfFilled(ctx context.Context, service string, m container.MountPoint) bool {
+	if empty := Empty(m); !empty || st.watched(m) {
+		return empty
+	}
+	all, err := st.UnmountedData(ctx)
+	filled := slices.ContainsFunc(all, func(d unmounted.Data) bool { return d.Filled && d.Service == service && d.Path == m.Destination })
+	return !filled && errors.Join(err, os.MkdirAll(st.SparedDir, 0o700)) == nil && durable.WriteFile(st.watchFile(m), nil) == nil
+}
+
+func (st *Store) watchFile(m container.MountPoint) string {
+	return filepath.Join(st.SparedDir, m.Name+".watched")
+}
+
+func (st *Store) watched(m container.MountPoint) bool {
+	_, err := os.Stat(st.watchFile(m))
+	return err == nil
+}
+
 func (st *Store) sparedFile(volume string) string {
 	return filepath.Join(st.SparedDir, volume+".json")
 }
@@ -51,7 +77,7 @@ func (st *Store) UnmountedData(ctx context.Context) (out []unmounted.Data, err e
 		if err != nil && !errdefs.IsNotFound(err) {
 			return out, engine.Classify(err)
 		}
-		out = append(out, unmountedData(res.Container)...)
+		out = append(out, st.unmountedData(res.Container)...)
 	}
 	for _, s := range st.sparedRecords(ctx) {
 		out = append(out, s.Data)
@@ -59,16 +85,18 @@ func (st *Store) UnmountedData(ctx context.Context) (out []unmounted.Data, err e
 	return out, nil
 }
 
-func unmountedData(c container.InspectResponse) (out []unmounted.Data) {
+func (st *Store) unmountedData(c container.InspectResponse) (out []unmounted.Data) {
 	if c.Config == nil || c.HostConfig == nil || c.State == nil || c.State.Status == container.StateCreated {
 		return nil
 	}
 	paths, strays := unmounted.Find(c.Config.Volumes, c.HostConfig.Mounts)
 	for _, m := range c.Mounts {
-		if slices.Contains(paths, path.Join("/", m.Destination)) && volumes.Anonymous(m.Name) && writtenSince(m.Source, engineTime(c.Created)) {
+		filled := st.watched(m) && !Empty(m)
+		declared := slices.Contains(paths, path.Join("/", m.Destination)) && volumes.Anonymous(m.Name)
+		if filled || declared && writtenSince(m.Source, engineTime(c.Created)) {
 			out = append(out, unmounted.Data{
 				Volume: m.Name, Path: m.Destination, Service: c.Config.Labels[engine.LabelServiceName], Container: c.ID, Running: c.State.Running, Strays: strays,
-				Ran: cmp.Or(engineTime(c.State.FinishedAt), time.Now()).Sub(engineTime(c.State.StartedAt)),
+				Ran: cmp.Or(engineTime(c.State.FinishedAt), time.Now()).Sub(engineTime(c.State.StartedAt)), Filled: filled,
 			})
 		}
 	}
@@ -93,7 +121,8 @@ func writtenSince(dir string, created time.Time) (written bool) {
 	return written
 }
 
-// RemoveContainer removes the container of a task and its anonymous volumes, except for those with data that seems meant for another mount.
+// RemoveContainer removes the container of a task and its anonymous volumes, except for those with data that seems meant for another mount,
+// and those of SpareIfFilled.
 func (st *Store) RemoveContainer(ctx context.Context, id string, force bool) error {
 	res, err := st.Engine.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 	if err != nil {
@@ -103,9 +132,16 @@ func (st *Store) RemoveContainer(ctx context.Context, id string, force bool) err
 	if st.BeforeRemove != nil && c.Config != nil {
 		st.BeforeRemove(ctx, id, c.Config.Labels)
 	}
-	keep := slices.DeleteFunc(unmountedData(c), func(d unmounted.Data) bool { return len(d.Strays) == 0 })
-	if _, err = st.Engine.API().ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: force, RemoveVolumes: len(keep) == 0}); err != nil || len(keep) == 0 {
+	keep := slices.DeleteFunc(st.unmountedData(c), func(d unmounted.Data) bool { return len(d.Strays) == 0 && !d.Filled })
+	_, err = st.Engine.API().ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: force, RemoveVolumes: len(keep) == 0})
+	if err != nil {
 		return err
+	}
+	for _, m := range c.Mounts {
+		_ = os.Remove(st.watchFile(m)) // it rarely exists
+	}
+	if len(keep) == 0 {
+		return nil
 	}
 	replica := strings.TrimSuffix(c.Config.Labels[engine.LabelTaskName], "."+c.Config.Labels[engine.LabelTaskID])
 	for _, m := range c.Mounts {

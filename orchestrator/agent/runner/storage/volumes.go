@@ -8,6 +8,7 @@ import (
 	"context"
 	"log/slog"
 	"strings"
+	"sync"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
@@ -31,6 +32,8 @@ type Store struct {
 	Info   *nodeinfo.Describer
 	// SparedDir has the records of the anonymous volumes that were kept.
 	SparedDir string
+	// ProcessDir has the records of running containers. It need not survive a reboot.
+	ProcessDir string
 	// TaskOf returns the task ID of a container, or "" if it has none.
 	TaskOf func(container string) string
 	// BeforeRemove, if set, is called before the container of a task is removed.
@@ -40,6 +43,9 @@ type Store struct {
 	// Changed gets a value when the result of Volumes may have changed.
 	Changed engine.Signal
 	Log     *slog.Logger
+
+	// processes has a process for each container ID, and seen the database.Server that each command was seen to start.
+	processes, seen sync.Map
 }
 
 // Volumes implements agent.Engine.
@@ -71,14 +77,18 @@ func onOwnDisk(v volume.Volume) bool {
 	if !strings.Contains(v.Options["o"], "bind") {
 		return true
 	}
-	mounts, _ := mountinfo.GetMounts(mountinfo.ParentsFilter(dir)) // without the table, the volume counts as local
-	var nearest mountinfo.Info
+	return volumes.OnOwnDisk(v.Driver, map[string]string{"type": mountOf(dir).FSType})
+}
+
+// mountOf returns the mount that has a directory.
+func mountOf(dir string) (nearest mountinfo.Info) {
+	mounts, _ := mountinfo.GetMounts(mountinfo.ParentsFilter(dir)) // without the table, the directory counts as local
 	for _, m := range mounts {
 		if below(dir, m.Mountpoint) && len(m.Mountpoint) >= len(nearest.Mountpoint) {
 			nearest = *m
 		}
 	}
-	return volumes.OnOwnDisk(v.Driver, map[string]string{"type": nearest.FSType})
+	return nearest
 }
 
 // DataRoot implements disk.Engine.

@@ -1,6 +1,7 @@
 package taskfiles
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -36,6 +37,24 @@ func (s *Store) ensureMemoryDir() error {
 		return fmt.Errorf("mount tmpfs on %s: %w", dir, err)
 	}
 	return nil
+}
+
+// confine gives the files of a task a file system of their own, so that it cannot fill that of the others.
+func (s *Store) confine(task string) error {
+	dir, _ := s.filesDir(task) // MkdirAll refuses an empty one
+	if err := cmp.Or(s.ensureMemoryDir(), os.MkdirAll(dir, 0o700)); err != nil {
+		return err
+	}
+	if written, _ := os.ReadDir(dir); len(written) > 0 { // by an earlier attempt
+		return nil
+	}
+	return unix.Mount("tmpfs", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, fmt.Sprint("mode=0700,size=", 2*maxPayloads))
+}
+
+// removeFiles removes the directory of a task, which may be confined.
+func removeFiles(dir string) error {
+	_ = unix.Unmount(dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // most are no mount points
+	return os.RemoveAll(dir)
 }
 
 // allowExec lets containers execute their files in MemoryDir. /run usually has the option noexec, which bind mounts inherit.

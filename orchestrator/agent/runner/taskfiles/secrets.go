@@ -27,6 +27,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/containerspec"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/agent/runner/nodeinfo"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/overlay/attach/mounted"
 )
 
@@ -127,12 +128,22 @@ func (s *Store) Add(ctx context.Context, t agent.Task, p *containerspec.Plan) er
 	if err != nil {
 		return err
 	}
+	if slices.ContainsFunc(p.Create.HostConfig.Mounts, makesCopyWritable) {
+		if err := s.confine(t.Task.ID); err != nil {
+			return err
+		}
+	}
 	mounts, err := s.writeFiles(t.Task.ID, files, o)
 	if err != nil {
 		return err
 	}
 	host := p.Create.HostConfig
-	host.Mounts = append(slices.Clone(host.Mounts), mounts...)
+	host.Mounts = slices.Clone(host.Mounts)
+	for _, m := range mounts {
+		if host.Mounts, err = s.mountWritable(ctx, host.Mounts, m, t.Task.Labels[label.OneOff] != ""); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -230,7 +241,7 @@ func (s *Store) Remove(taskID string) error {
 			return fmt.Errorf("files of task %s: %w", taskID, err)
 		}
 	}
-	if err := os.RemoveAll(dir); err != nil {
+	if err := removeFiles(dir); err != nil {
 		return fmt.Errorf("files of secrets and configs: %w", err)
 	}
 	return nil
@@ -243,7 +254,7 @@ func (s *Store) RemoveSecrets(taskID string) {
 	if !ok {
 		return
 	}
-	if err := os.RemoveAll(dir); err != nil {
+	if err := removeFiles(dir); err != nil {
 		s.Log.Warn("cannot remove secrets of an exited task", "task", taskID, "error", err)
 	}
 }

@@ -54,6 +54,7 @@ func openWorkspace(dir string, handler http.Handler) (*workspace, error) {
 		return nil, err
 	}
 	removeLeftovers(dir)
+	trimCache(w.cache)
 	if w.temp, err = os.MkdirTemp(dir, runPrefix); err != nil {
 		return nil, err
 	}
@@ -116,6 +117,17 @@ func removeLeftovers(dir string) {
 		if f, err := lock(filepath.Join(dir, e.Name())); err == nil {
 			os.RemoveAll(f.Name())
 			f.Close()
+		}
+	}
+}
+
+// trimCache removes the cached snapshot files, except new ones that another run may be writing. Each backup adds one, and restic
+// drops those of expired backups only when it lists all snapshots. It reads a missing one from the repository.
+func trimCache(cache string) {
+	files, _ := filepath.Glob(filepath.Join(cache, "*", "snapshots", "*", "*")) // the next run tries again
+	for _, path := range files {
+		if info, err := os.Stat(path); err == nil && time.Since(info.ModTime()) > time.Minute {
+			os.Remove(path)
 		}
 	}
 }

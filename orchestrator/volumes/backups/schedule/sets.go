@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/moby/moby/api/types/mount"
-	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/deploy/placeholder"
 	"github.com/meshd/meshd/orchestrator/placement"
@@ -41,7 +40,7 @@ func (s Set) Names() (names []string) {
 
 // Starting reports whether a task should run with the volumes, but is not healthy yet.
 func (s Set) Starting() bool {
-	return !s.asleep && s.Task != nil && s.Task.Status.State != swarm.TaskStateRunning
+	return !s.asleep && s.Task != nil && !tasklife.Serves(s.Task)
 }
 
 // SetsOf returns the sets of a service. They include the volumes of slots that have no task, and those on nodes that are down or removed.

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -150,7 +151,7 @@ func unreachable(v *store.View, s *store.Service) (out []Status) {
 	seen := map[string]bool{}
 	for _, t := range v.TasksOfService(s.ID) {
 		n, spec := v.Node(t.NodeID), v.Spec(s.ID, t.SpecVersion)
-		if n == nil || spec == nil || t.Status.State != swarm.TaskStateRunning && (!t.Dormant || t.Status.State != swarm.TaskStateReady) {
+		if n == nil || spec == nil || !tasklife.Serves(t) && (!t.Dormant || t.Status.State != swarm.TaskStateReady) {
 			continue
 		}
 		for _, name := range expand(covered(&spec.Template), s, t.Slot, n) {

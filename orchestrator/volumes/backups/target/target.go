@@ -16,6 +16,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/filestore"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -80,6 +81,12 @@ type Consent struct {
 func (s *Server) Set(ctx context.Context, wanted store.BackupTarget, may Consent) (out Setting, err error) {
 	old, _ := s.current()
 	out.Generated = wanted.Password == "" && old.Password == ""
+	var known string
+	if out.Generated {
+		known = label.Unsaved
+	} else if wanted.Password != "" {
+		known = label.Saved
+	}
 	wanted.Password = cmp.Or(wanted.Password, old.Password, rand.Text())
 	if err := cmp.Or(filestore.Check(wanted.Folder, wanted.S3), checkPassword(wanted.Password)); err != nil {
 		return out, rpc.Errorf(errdefs.ErrInvalidArgument, "%v", err)
@@ -105,7 +112,7 @@ func (s *Server) Set(ctx context.Context, wanted store.BackupTarget, may Consent
 	if err != nil {
 		return out, rpc.Errorf(errdefs.ErrInvalidArgument, "the target does not work: %v", err)
 	}
-	if err := s.replace(ctx, old, t.BackupTarget, may.Force); err != nil {
+	if err := s.replace(ctx, old, t.BackupTarget, known, may.Force); err != nil {
 		return out, err
 	}
 	if leaves {
@@ -162,7 +169,7 @@ func (s *Server) identify(ctx context.Context, t *target, old target) (m marker,
 func (s *Server) Unset(ctx context.Context, force bool) error {
 	old, err := s.current()
 	if err == nil {
-		err = s.replace(ctx, old, store.BackupTarget{}, force)
+		err = s.replace(ctx, old, store.BackupTarget{}, "", force)
 	}
 	if err != nil {
 		return err
@@ -170,8 +177,8 @@ func (s *Server) Unset(ctx context.Context, force bool) error {
 	return s.Refresh(ctx)
 }
 
-// replace stores a target, or none if it is zero.
-func (s *Server) replace(ctx context.Context, old target, t store.BackupTarget, force bool) error {
+// replace stores a target, or none if it is zero. known is the new value of label.BackupPassword, or empty.
+func (s *Server) replace(ctx context.Context, old target, t store.BackupTarget, known string, force bool) error {
 	return s.transact(ctx, old, func(tx *store.Tx) error {
 		if err := mayReplace(tx.View, t, force); err != nil {
 			return err
@@ -184,6 +191,9 @@ func (s *Server) replace(ctx context.Context, old target, t store.BackupTarget, 
 		next.FormerTargets = former[max(len(former)-maxFormer, 0):]
 		if next.BackupTarget = &t; t.ID == "" {
 			next.BackupTarget = nil
+		}
+		if known != "" {
+			markPassword(&next, known)
 		}
 		tx.Update(&next)
 		return nil

@@ -1,57 +1,55 @@
-import type { Line } from "./graph"
-import { boxHeight, boxWidth, gapX, left, type Point } from "./layout"
+import { byName } from "../data/format"
+import { keyOf, type Line } from "./graph"
+import { gap, type Layout, type Point, type Rect } from "./layout"
 
-/** Curve is a cubic Bézier curve: its start, two control points and its end. */
-export type Curve = [Point, Point, Point, Point]
-
-/** outside is where traffic from outside begins. */
-const outside = 28
+/** Curve has the points at which a line is level, from the caller on. It bends only between columns, where no boxes are. */
+export type Curve = Point[]
 
 /** curvesOf returns the curve of each line. Lines that share a side of a box each get their own point on it. */
-export function curvesOf(lines: Line[], places: Map<string, Point>): Map<Line, Curve> {
-  const sides = new Map<string, { point: Point; other: Point }[]>()
-  const attach = (box: Point, offset: number, other: Point) => {
+export function curvesOf(lines: Line[], { places, lanes }: Layout): Map<Line, Curve> {
+  const sides = new Map<string, { point: Point; height: number; towards: number }[]>()
+  const attach = (box: Rect, offset: number, other: Rect) => {
     const point = { x: box.x + offset, y: box.y }
     const side = `${point.x} ${point.y}`
-    sides.set(side, [...(sides.get(side) ?? []), { point, other }])
+    sides.set(side, [...(sides.get(side) ?? []), { point, height: box.height, towards: other.y + other.height / 2 }])
     return point
   }
+  const curves = new Map<Line, Curve>()
   // The server sorts by traffic, but lines must not swap their places when that changes.
-  const ends = [...lines]
-    .sort((a, b) => `${a.from} ${a.to}`.localeCompare(`${b.from} ${b.to}`))
-    .flatMap(line => {
-      const [from, to] = [places.get(line.from), places.get(line.to)]
-      if (!to) return []
-      return {
-        line,
-        start: from && attach(from, boxWidth, to),
-        end: attach(to, from && from.x >= to.x ? boxWidth : 0, from ?? to),
-      }
-    })
-  for (const side of sides.values()) {
-    side.sort((a, b) => a.other.y - b.other.y)
-    for (const [i, { point }] of side.entries()) point.y += (boxHeight * (i + 0.5)) / side.length
+  for (const line of [...lines].sort((a, b) => byName(keyOf(a), keyOf(b)))) {
+    const [from, to, via = []] = [places.get(line.from), places.get(line.to), lanes.get(keyOf(line))]
+    if (to && !from) curves.set(line, [attach(to, 0, to)])
+    if (!to || !from) continue
+    const [a, b] = from.x < to.x ? [from, to] : [to, from]
+    const middle = via.flatMap(r => [r, { x: r.x + r.width, y: r.y }])
+    const curve = [attach(a, a.width, via[0] ?? b), ...middle, attach(b, 0, via.at(-1) ?? a)]
+    curves.set(line, a === from ? curve : curve.reverse())
   }
-  // Only boxes in the first column have nothing between them and the outside. The lines to others begin beside them.
-  const beside = (end: Point) => ({ x: end.x === left ? outside : end.x - gapX * 0.8, y: end.y })
-  return new Map(ends.map(({ line, start, end }) => [line, between(start ?? beside(end), end)]))
+  for (const side of sides.values()) {
+    side.sort((a, b) => a.towards - b.towards)
+    for (const [i, { point, height }] of side.entries()) point.y += (height * (i + 0.5)) / side.length
+  }
+  // Traffic from outside begins beside its box.
+  for (const c of curves.values()) if (c[0] && !c[1]) c.unshift({ x: c[0].x - gap, y: c[0].y })
+  return curves
 }
 
-/** between connects two points. A line back to the left, or within a column, goes around the right sides of both boxes. */
-function between(start: Point, end: Point): Curve {
-  const x = start.x < end.x ? (start.x + end.x) / 2 : start.x + gapX / 2
-  return [start, { x, y: start.y }, { x, y: end.y }, end]
-}
+export const pathOf = (curve: Curve) =>
+  curve
+    .map((b, i) => {
+      const a = curve[i - 1]
+      return `${a ? `C ${(a.x + b.x) / 2} ${a.y} ${(a.x + b.x) / 2} ${b.y}` : "M"} ${b.x} ${b.y}`
+    })
+    .join(" ")
 
-export const pathOf = ([start, ...rest]: Curve) =>
-  `M ${start.x} ${start.y} C ${rest.map(p => `${p.x} ${p.y}`).join(" ")}`
-
-/** pointsOf returns points along a curve, a few pixels apart. */
-export function pointsOf([a, b, c, d]: Curve): Point[] {
-  const steps = 2 * Math.ceil((Math.abs(b.x - a.x) + Math.abs(c.y - b.y) + Math.abs(d.x - c.x)) / 10)
-  return Array.from({ length: steps + 1 }, (_, i) => {
-    const [t, u] = [i / steps, 1 - i / steps]
-    const at = (k: "x" | "y") => u ** 3 * a[k] + 3 * u * u * t * b[k] + 3 * u * t * t * c[k] + t ** 3 * d[k]
-    return { x: at("x"), y: at("y") }
+/** pointsOf returns points along the path of a curve, a few pixels apart. */
+export const pointsOf = (curve: Curve): Point[] =>
+  curve.flatMap((b, i) => {
+    const a = curve[i - 1]
+    if (!a) return b
+    const steps = 2 * Math.ceil((Math.abs(b.x - a.x) + Math.abs(b.y - a.y)) / 10)
+    return Array.from({ length: steps }, (_, j) => {
+      const t = (j + 1) / steps
+      return { x: a.x + (b.x - a.x) * (1.5 * t * (1 - t) + t ** 3), y: a.y + (b.y - a.y) * t * t * (3 - 2 * t) }
+    })
   })
-}

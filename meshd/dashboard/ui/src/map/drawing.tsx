@@ -1,13 +1,13 @@
 import { useEffect, useMemo } from "preact/hooks"
 import { Mark } from "../parts/health"
 import { link } from "../route"
-import { curvesOf, pathOf } from "./curves"
-import type { Box, Graph, Line } from "./graph"
+import { type Curve, curvesOf, pathOf } from "./curves"
+import { type Box, type Graph, isOutside, keyOf, type Line } from "./graph"
 import { neighbour } from "./keys"
 import { type Label, labelsOf } from "./labels"
-import { boxHeight, boxWidth, layOut, left, type Point } from "./layout"
+import { layOut, type Rect } from "./layout"
 
-/** With more lines than this, only those of the chosen box or from outside have labels. */
+/** With more lines than this, only those of the chosen box, red ones and those from outside have labels. */
 const mostNumbers = 40
 
 /**
@@ -15,20 +15,21 @@ const mostNumbers = 40
  * or with the arrow keys.
  */
 export function Drawing({ graph, of, at }: { graph: Graph; of: string; at: string }) {
-  const shape = JSON.stringify([graph.boxes.map(b => b.id), graph.lines.map(l => [l.from, l.to])])
-  const { places, width, height } = useMemo(() => layOut(graph), [shape])
-  const curves = [...curvesOf(graph.lines, places)]
+  const shape = JSON.stringify([...graph.boxes.map(b => [b.id, b.stack, b.title]), ...graph.lines.map(keyOf)].sort())
+  const layout = useMemo(() => layOut(graph), [shape])
+  const { places, frames, width, height } = layout
+  const curves = [...curvesOf(graph.lines, layout)]
   const isFaded = (l: Line) => at !== "" && l.from !== at && l.to !== at
   const labelled =
     at || curves.length <= mostNumbers
       ? curves.filter(([l]) => !isFaded(l))
-      : curves.filter(([l]) => places.get(l.to)?.x === left && !places.has(l.from))
+      : curves.filter(([l]) => l.alarm || isOutside(l.from))
   const near = new Set(graph.lines.filter(l => l.from === at || l.to === at).flatMap(l => [l.from, l.to]))
   const isFar = (id: string) => at !== "" && id !== at && !near.has(id)
   useEffect(() => {
     boxOf(at)?.scrollIntoView({ block: "nearest", inline: "center" })
   }, [at])
-  const order = (b: Box) => places.get(b.id) ?? { x: 0, y: 0 }
+  const order = (b: Box) => places.get(b.id) ?? { x: 0, y: 0, width: 0, height: 0 }
   const boxes = [...graph.boxes].sort((a, b) => order(a).x - order(b).x || order(a).y - order(b).y)
   const move = (event: KeyboardEvent) => {
     const box = event.target instanceof HTMLElement ? event.target.dataset.id : undefined
@@ -39,22 +40,24 @@ export function Drawing({ graph, of, at }: { graph: Graph; of: string; at: strin
   }
   return (
     <div class="drawing" role="group" aria-label="Services and their traffic" onKeyDown={move}>
-      <div style={{ width: `${width}px`, height: `${height}px` }}>
-        <div class="outside" aria-hidden="true">
-          <span>Outside</span>
-        </div>
-        <svg class="traffic" width={width} height={height} aria-hidden="true">
+      <div style={{ "--width": width, "--height": height }}>
+        {[...frames].map(([name, place]) => (
+          <div key={name} class="stack" style={styleOf(place)}>
+            <a href={link(["map"], { of: `stack/${name}` })}>{name}</a>
+          </div>
+        ))}
+        <svg class="traffic" viewBox={`0 0 ${width} ${height}`} aria-hidden="true">
           {curves.map(([l, curve]) => (
             <Traffic
-              key={`${l.from} ${l.to}`}
+              key={keyOf(l)}
               line={l}
               url={l.to.startsWith("service/") ? link(["map"], { of, at: l.to }) : undefined}
-              path={pathOf(curve)}
+              curve={curve}
               far={isFaded(l)}
             />
           ))}
           {labelsOf(labelled, graph.boxes, places).map(l => (
-            <LineLabel key={`${l.line.from} ${l.line.to}`} {...l} />
+            <LineLabel key={keyOf(l.line)} {...l} />
           ))}
         </svg>
         {boxes.map(b => (
@@ -65,11 +68,13 @@ export function Drawing({ graph, of, at }: { graph: Graph; of: string; at: strin
   )
 }
 
+const styleOf = (r: Rect) => ({ "--x": r.x, "--y": r.y, "--width": r.width, "--height": r.height })
+
 const boxOf = (id: string) => document.querySelector<HTMLElement>(`.box[data-id="${CSS.escape(id)}"]`)
 
 interface BoxProps {
   box: Box
-  place: Point
+  place: Rect
   of: string
   at: string
   far: boolean
@@ -85,12 +90,12 @@ function BoxLink({ box, place, of, at, far }: BoxProps) {
       href={url}
       data-id={box.id}
       aria-current={at === box.id ? "true" : undefined}
-      style={{ left: `${place.x}px`, top: `${place.y}px`, width: `${boxWidth}px`, height: `${boxHeight}px` }}
-      title={`${box.title}, ${box.detail}`}
+      style={styleOf(place)}
+      title={`${box.title}${box.stack ? ` in ${box.stack}` : ""}, ${box.detail}`}
     >
       <Mark level={box.level} size={14} />
       <strong>{box.title}</strong>
-      <small>{box.detail}</small>
+      <small>{box.count}</small>
     </a>
   )
 }
@@ -99,22 +104,23 @@ interface TrafficProps {
   line: Line
   /** url shows the service that the line leads to, with the clients that call it. */
   url: string | undefined
-  path: string
+  curve: Curve
   far: boolean
 }
 
 function kindOf(l: Line): string {
-  if (l.refused) return "failing refused"
-  return l.failures > 0 ? "failing" : l.rate + l.open === 0 ? "silent" : ""
+  if (l.alarm) return "failing"
+  return l.refused ? "refused" : l.rate + l.open === 0 ? "silent" : ""
 }
 
-const Traffic = ({ line, url, path, far }: TrafficProps) => (
+const Traffic = ({ line, url, curve, far }: TrafficProps) => (
   <g class={`${kindOf(line)} ${far ? "far" : ""}`}>
-    <path d={path} stroke-width={1 + Math.log10(1 + line.rate)} />
+    <path d={pathOf(curve)} stroke-width={1 + Math.log10(1 + line.rate)} />
+    <circle cx={curve[0]?.x} cy={curve[0]?.y} r={3} />
     {url && (
       // For the mouse only: the keyboard reaches the same by the box.
       <a href={url} tabindex={-1}>
-        <path class="target" d={path} />
+        <path class="target" d={pathOf(curve)} />
       </a>
     )}
   </g>

@@ -8,6 +8,10 @@ export interface Box {
   /** id is the key of a service, or that of a group: "stack/name" or "network/ID". */
   id: string
   title: string
+  /** stack names the frame around a service. */
+  stack?: string
+  /** count is the short form of detail. */
+  count: string
   detail: string
   level: Level
   /** ports names the published ports, such as "port 80", or is empty. */
@@ -23,11 +27,15 @@ export interface Line {
   open: number
   rate: number
   failures: number
+  /** alarm is set if traffic fails to a service that has a problem. Refusals do not count, because policy intends them. */
+  alarm?: boolean
   /** refused is the number of connections that network policy has refused. */
   refused?: number
   /** p95 is the latency of requests in seconds. Between groups, it is that of the slowest pair. */
   p95?: number
 }
+
+export const keyOf = (l: Line) => `${l.from} ${l.to}`
 
 /** isOutside reports whether a line comes from outside of the cluster: to a published port, or by host name. */
 export const isOutside = (from: string) => from === "outside" || from === "http"
@@ -35,8 +43,9 @@ export const isOutside = (from: string) => from === "outside" || from === "http"
 export interface Graph {
   boxes: Box[]
   lines: Line[]
-  /** left is the number of services that are not drawn. */
+  /** left and linesLeft are the numbers of services and lines that are not drawn. */
   left: number
+  linesLeft: number
 }
 
 export interface Source {
@@ -49,6 +58,8 @@ export interface Source {
 
 /** A map with more boxes than this cannot be read. */
 export const mostBoxes = 60
+/** mostLines limits the lines between boxes, because the time for a layout grows quickly with them. */
+export const mostLines = 100
 
 /** groupOf returns the group of a service on a large map: its stack, or else its first network. */
 const groupOf = (s: Service) => (s.stack ? `stack/${s.stack}` : s.networks?.[0] ? `network/${s.networks[0]}` : "stack/")
@@ -85,7 +96,10 @@ export function graphOf(source: Source, group = ""): Graph {
     .sort((a, b) => worse(a.level, b.level) || byName(a.title, b.title))
     .slice(0, mostBoxes)
   const boxes = [...single.map(s => serviceBox(s, source)), ...groupBoxes, ...otherBoxes(linked)]
-  const drawn = new Set(boxes.map(b => b.id))
+  const drawn = new Map(boxes.map(b => [b.id, b.level]))
+  const calls = lines
+    .filter(l => drawn.has(l.from) && drawn.has(l.to))
+    .sort((a, b) => worse(drawn.get(a.to) ?? "ok", drawn.get(b.to) ?? "ok") || byName(a.to + a.from, b.to + b.from))
   const unused = (from: string, to: Box[]) =>
     to
       .filter(b => !lines.some(l => l.from === from && l.to === b.id))
@@ -93,7 +107,8 @@ export function graphOf(source: Source, group = ""): Graph {
   return {
     boxes,
     lines: [
-      ...lines.filter(l => (isOutside(l.from) || drawn.has(l.from)) && drawn.has(l.to)),
+      ...lines.filter(l => isOutside(l.from) && drawn.has(l.to)),
+      ...calls.slice(0, mostLines),
       ...unused(
         "outside",
         boxes.filter(b => b.ports),
@@ -103,6 +118,7 @@ export function graphOf(source: Source, group = ""): Graph {
         boxes.filter(b => b.http),
       ),
     ],
+    linesLeft: calls.slice(mostLines).length,
     left: members.filter(s => !drawn.has(boxOf.get(`service/${s.id}`) ?? "")).length,
   }
 }
@@ -111,7 +127,9 @@ function serviceBox(s: Service, { levelOf, networkName }: Source): Box {
   const networks = (s.networks ?? []).map(networkName).sort(byName).join(", ")
   return {
     id: `service/${s.id}`,
-    title: s.name,
+    title: s.stack && s.name.startsWith(`${s.stack}_`) ? s.name.slice(s.stack.length + 1) : s.name,
+    stack: s.stack,
+    count: `${s.running ?? 0}/${s.wanted ?? 0}`,
     detail: `${s.running ?? 0} of ${s.wanted ?? 0}${networks && ` · ${networks}`}`,
     level: levelOf(s),
     ports: publishedAs(s),
@@ -125,6 +143,7 @@ function groupBox(id: string, all: Service[], { levelOf, networkName }: Source):
   return {
     id,
     title: id.startsWith("network/") ? `on ${networkName(name)}` : name || "Other services",
+    count: count(all.length, "service"),
     detail: `${count(all.length, "service")}${bad > 0 ? `, ${count(bad, "problem")}` : ""}`,
     level: worst(all.map(levelOf)),
     ports: all.some(publishedAs) ? "ports" : "",
@@ -132,12 +151,12 @@ function groupBox(id: string, all: Service[], { levelOf, networkName }: Source):
   }
 }
 
-/** mostImportant returns the services that fit on the map: those with problems first, then those with the most traffic. */
+/** mostImportant returns the services that fit on the map: those with problems first, then those with the most lines. */
 function mostImportant(all: readonly Service[], { edges, levelOf }: Source): readonly Service[] {
   if (all.length <= mostBoxes) return all
   const traffic = new Map<string, number>()
   for (const e of edges) {
-    for (const end of [e.from, e.to]) traffic.set(end, (traffic.get(end) ?? 0) + (e.rate ?? 0) + (e.open ?? 0))
+    for (const end of [e.from, e.to]) traffic.set(end, (traffic.get(end) ?? 0) + 1)
   }
   const weight = (s: Service) => traffic.get(`service/${s.id}`) ?? 0
   return [...all].sort((a, b) => worse(levelOf(a), levelOf(b)) || weight(b) - weight(a)).slice(0, mostBoxes)
@@ -164,10 +183,11 @@ const others: Record<string, Pick<Box, "title" | "detail">> = {
 const otherBoxes = (linked: Set<string>): Box[] =>
   Object.entries(others)
     .filter(([id]) => linked.has(id))
-    .map(([id, texts]) => ({ id, ...texts, level: "idle", ports: "", http: false }))
+    .map(([id, texts]) => ({ id, ...texts, count: "", level: "idle", ports: "", http: false }))
 
 /** linesOf adds up the traffic between boxes. */
-function linesOf({ edges, refusals = [] }: Source, boxOf: Map<string, string>): Line[] {
+function linesOf({ services, levelOf, edges, refusals = [] }: Source, boxOf: Map<string, string>): Line[] {
+  const troubled = new Set(services.filter(s => worse(levelOf(s), "busy") < 0).map(s => `service/${s.id}`))
   const lines = new Map<string, Line>()
   const box = (end: string) => (end.startsWith("node/") ? "nodes" : (boxOf.get(end) ?? end))
   const between = (from: string, to: string) => {
@@ -180,6 +200,7 @@ function linesOf({ edges, refusals = [] }: Source, boxOf: Map<string, string>): 
     line.open += e.open ?? 0
     line.rate += e.rate ?? 0
     line.failures += e.failures ?? 0
+    if (e.failures && troubled.has(e.to)) line.alarm = true
     if (e.requests) line.p95 = Math.max(line.p95 ?? 0, e.requests.P95)
   }
   for (const r of refusals) {

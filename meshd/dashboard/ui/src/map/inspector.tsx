@@ -10,7 +10,7 @@ import { Mark, Status } from "../parts/health"
 import { Icon } from "../parts/icon"
 import { Loading } from "../parts/states"
 import { link } from "../route"
-import { nameOf } from "./table"
+import { alarmOf, nameOf } from "./table"
 
 /** Inspector shows the chosen service beside the map: its tasks, their addresses and its traffic. */
 export function Inspector({ id, of }: { id: string; of: string }) {
@@ -54,7 +54,7 @@ function Traffic({ title, edges, end }: { title: string; edges: Edge[]; end: (e:
             </span>
             <span>
               {rate(e.rate ?? 0)}, {e.requests ? `p95 ${latency(e.requests.P95)}` : `${e.open ?? 0} open`}
-              {e.failures ? <span class="error">, {rate(e.failures)} fail</span> : ""}
+              {e.failures ? <span class={alarmOf(e)}>, {rate(e.failures)} fail</span> : ""}
             </span>
           </li>
         ))}

@@ -1,7 +1,7 @@
 import { latency, number, rate } from "../data/format"
 import { type Curve, pointsOf } from "./curves"
 import type { Box, Line } from "./graph"
-import { boxHeight, boxWidth, type Point } from "./layout"
+import type { Point, Rect } from "./layout"
 
 /** Area is a rectangle around a point. */
 interface Area extends Point {
@@ -14,7 +14,7 @@ export interface Label extends Required<Area> {
   text: string
 }
 
-const letterWidth = 5.6
+const letterWidth = 6
 const height = 14
 /** tries limits the places that are tried for a label. */
 const tries = 30
@@ -38,14 +38,9 @@ function textsOf(line: Line, boxes: Box[]): string[] {
  * labelsOf puts each label on its own line, where it touches no other line, label or box. Failing lines choose first.
  * A line without such a place gets no label, since readers could take it for that of another line.
  */
-export function labelsOf(curves: [Line, Curve][], boxes: Box[], places: Map<string, Point>): Label[] {
+export function labelsOf(curves: [Line, Curve][], boxes: Box[], places: Map<string, Rect>): Label[] {
   const lines = curves.map(([line, curve]) => ({ line, points: pointsOf(curve) }))
-  const taken: Area[] = [...places.values()].map(p => ({
-    x: p.x + boxWidth / 2,
-    y: p.y + boxHeight / 2,
-    width: boxWidth,
-    height: boxHeight,
-  }))
+  const taken: Area[] = [...places.values()].map(p => ({ ...p, x: p.x + p.width / 2, y: p.y + p.height / 2 }))
   const isFree = (label: Label) =>
     !taken.some(area => overlap(label, area)) &&
     !lines.some(l => l.line !== label.line && l.points.some(p => overlap(label, p)))

@@ -1,110 +1,128 @@
-import { type Graph, isOutside } from "./graph"
+import * as dagre from "@dagrejs/dagre"
+import { byName } from "../data/format"
+import { type Box, type Graph, isOutside, keyOf, type Line } from "./graph"
 
 export interface Point {
   x: number
   y: number
 }
 
-export interface Layout {
-  /** places are the upper left corners of the boxes. */
-  places: Map<string, Point>
+/** Rect is a rectangle with its upper left corner. */
+export interface Rect extends Point {
   width: number
   height: number
 }
 
-export const boxWidth = 196
-export const boxHeight = 52
-export const gapX = 120
-const gapY = 14
-/** left is the room for traffic from outside. */
-export const left = 156
-const lastRank = 6
-/** A column with more rows is split, unless the whole map is larger. */
-const columnRows = 12
-/** Columns of maps with up to this many rows are centred. Of a higher map, only the top is visible at first. */
-const centredRows = 9
+export interface Layout {
+  /** places has the boxes by ID, and frames has the stacks by name. */
+  places: Map<string, Rect>
+  frames: Map<string, Rect>
+  /** lanes has, for the key of each line, where it passes columns of boxes, from left to right. */
+  lanes: Map<string, Rect[]>
+  width: number
+  height: number
+}
 
-/**
- * layOut places the boxes in columns, so that most traffic goes from the left to the right: first what is published, then
- * what that talks to. The same graph always looks the same.
- */
-export function layOut({ boxes, lines }: Graph): Layout {
-  const ranks = ranksOf(boxes, lines)
-  const columns: string[][] = []
+/** gap is the room for lines and their labels before a column. */
+export const gap = 112
+const boxHeight = 30
+const margin = 16
+/** aspect is the ratio of width to height that a usual window leaves for the map. */
+const aspect = 2
+
+/** layOut places boxes so that most traffic goes from left to right. Rates and the order of the input have no effect. */
+export function layOut(graph: Graph): Layout {
+  const boxes = [...graph.boxes].sort((a, b) => byName(`${a.stack ?? "~"} ${a.title}`, `${b.stack ?? "~"} ${b.title}`))
+  const lines = [...graph.lines].sort((a, b) => byName(keyOf(a), keyOf(b)))
+  const parts = partsOf(boxes, lines).map(part => layOutPart(part, lines))
+  parts.sort((a, b) => b.height - a.height || b.width - a.width)
+  // dagre would put all parts in one column. Rows of the best width fill the window.
+  const size = (r: Rect[]) => Math.max(1000, around(r).width, aspect * around(r).height)
+  const slots = [1000, 1100, 1200, 1300, 1400].map(w => pack(parts, w)).reduce((a, b) => (size(b) < size(a) ? b : a))
+  const all: Layout = { ...around(slots), places: new Map(), frames: new Map(), lanes: new Map() }
+  for (const { x, y, places, frames, lanes } of slots) {
+    const move = (r: Rect) => ({ ...r, x: r.x + x, y: r.y + y })
+    for (const [id, r] of places) all.places.set(id, move(r))
+    for (const [id, r] of frames) all.frames.set(id, move(r))
+    for (const [id, r] of lanes) all.lanes.set(id, r.map(move))
+  }
+  return all
+}
+
+/** partsOf splits boxes into parts that share neither a line nor a stack. */
+function partsOf(boxes: Box[], lines: Line[]): Box[][] {
+  const g = new dagre.Graph()
+  for (const b of boxes) g.setEdge(b.id, b.stack ? `frame/${b.stack}` : b.id)
+  for (const l of lines) if (!isOutside(l.from)) g.setEdge(l.from, l.to)
+  return dagre.graphlib.alg.components(g).map(ids => boxes.filter(b => ids.includes(b.id)))
+}
+
+/** pack puts each part at the highest free place within a width. */
+function pack(parts: Layout[], width: number): (Layout & Point)[] {
+  const slots: (Layout & Point)[] = []
+  for (const part of parts) {
+    const places = [0, ...slots.map(s => s.x + s.width).filter(x => x + part.width <= width)].map(x => {
+      const above = slots.filter(s => s.x < x + part.width && x < s.x + s.width)
+      return { ...part, x, y: Math.max(0, ...above.map(s => s.y + s.height)) }
+    })
+    slots.push(places.reduce((a, b) => (b.y < a.y ? b : a)))
+  }
+  return slots
+}
+
+/** arrange runs dagre, which gives the centre of each box, and a point for each line in each column that it passes. */
+function arrange(boxes: Box[], lines: Line[]) {
+  const g = new dagre.Graph({ compound: true })
+  g.setGraph({ rankdir: "LR", nodesep: 6, edgesep: 12 })
   for (const b of boxes) {
-    const rank = ranks.get(b.id) ?? 0
-    columns[rank] ??= []
-    columns[rank].push(b.id)
+    g.setNode(b.id, { width: 2, height: boxHeight })
+    if (b.stack && boxes.some(o => o.stack !== b.stack))
+      g.setNode(`frame/${b.stack}`, {}).setParent(b.id, `frame/${b.stack}`)
   }
-  const order = sortColumns(
-    columns.filter(c => c?.length > 0),
-    lines,
-  )
-  const rows = Math.max(columnRows, Math.ceil(Math.sqrt(boxes.length)))
-  const split = order.flatMap(column => chunks(column, rows))
-  const height = rowsOf(split) * (boxHeight + gapY)
-  const places = new Map<string, Point>()
-  for (const [i, column] of split.entries()) {
-    const top = rowsOf(split) > centredRows ? 0 : (height - column.length * (boxHeight + gapY)) / 2
-    for (const [j, id] of column.entries()) {
-      places.set(id, { x: left + i * (boxWidth + gapX), y: Math.round(top + j * (boxHeight + gapY)) })
+  for (const l of lines) if (g.hasNode(l.from)) g.setEdge(l.from, l.to, {})
+  // Invisible edges put boxes without calls in rows of three.
+  const alone = boxes.filter(b => !g.nodeEdges(b.id)?.length)
+  for (const [i, b] of alone.entries()) {
+    const before = alone[i - 1]
+    if (i % 3 && before && before.stack === b.stack) g.setEdge(before.id, b.id, {})
+  }
+  return dagre.layout(g)
+}
+
+/** layOutPart spaces the columns itself, because dagre adds a gap for each side of each frame. */
+function layOutPart(boxes: Box[], lines: Line[]): Layout {
+  const g = arrange(boxes, lines)
+  const [places, frames, lanes] = [new Map<string, Rect>(), new Map<string, Rect>(), new Map<string, Rect[]>()]
+  const centres = new Set(boxes.map(b => g.node(b.id).x).sort((a, b) => a - b))
+  const entered = new Set(lines.filter(l => isOutside(l.from)).map(l => l.to))
+  // Many columns move closer together, at the cost of some labels.
+  const between = Math.max(44, Math.min(gap, Math.round(1400 / centres.size) - 130))
+  let x = 0
+  for (const centre of centres) {
+    const column = boxes.filter(b => g.node(b.id).x === centre)
+    x += column.some(b => entered.has(b.id)) ? gap + margin : x ? between : margin
+    const width = Math.min(220, 48 + Math.max(...column.map(b => 8 * b.title.length + 5 * b.count.length)))
+    for (const { id } of column)
+      places.set(id, { x, y: margin + g.node(id).y - boxHeight / 2, width, height: boxHeight })
+    for (const l of lines) {
+      const p = g
+        .edge(l.from, l.to)
+        ?.points.slice(1, -1)
+        .find((p: Point) => p.x === centre)
+      if (p) lanes.set(keyOf(l), [...(lanes.get(keyOf(l)) ?? []), { x, y: margin + p.y, width, height: 0 }])
     }
+    x += width
   }
-  return { places, width: left + split.length * (boxWidth + gapX) - gapX, height: Math.max(0, height - gapY) }
+  for (const stack of new Set(boxes.flatMap(b => b.stack || []))) {
+    const r = around(boxes.flatMap(b => (b.stack === stack && places.get(b.id)) || []))
+    frames.set(stack, { x: r.x - 6, y: r.y - 11, width: r.width + 12, height: r.height + 17 })
+  }
+  const { y, height } = around([...places.values(), ...[...lanes.values()].flat()])
+  return { places, frames, lanes, width: x + margin, height: y + height + (frames.size && margin) }
 }
 
-const rowsOf = (columns: string[][]) => Math.max(0, ...columns.map(c => c.length))
-
-/** ranksOf returns the column of each box. Traffic moves its target to the right of its source, except in circles. */
-function ranksOf(boxes: Graph["boxes"], lines: Graph["lines"]): Map<string, number> {
-  const published = new Set(lines.filter(l => isOutside(l.from)).map(l => l.to))
-  const ranks = new Map(boxes.map(b => [b.id, published.has(b.id) ? 0 : 1]))
-  const targets = new Map<string, string[]>()
-  for (const l of lines) targets.set(l.from, [...(targets.get(l.from) ?? []), l.to])
-  const reached = new Set<string>()
-  const above = new Set<string>()
-  const visit = (id: string, rank: number) => {
-    const isFurther = !reached.has(id) || rank > (ranks.get(id) ?? 0)
-    if (above.has(id) || rank > lastRank || !isFurther) return
-    ranks.set(id, Math.max(rank, ranks.get(id) ?? 0))
-    reached.add(id)
-    above.add(id)
-    for (const target of targets.get(id) ?? []) visit(target, rank + 1)
-    above.delete(id)
-  }
-  const publishedFirst = [...boxes].sort((a, b) => Number(published.has(b.id)) - Number(published.has(a.id)))
-  for (const b of publishedFirst) if (!reached.has(b.id)) visit(b.id, ranks.get(b.id) ?? 0)
-  return ranks
-}
-
-/** sortColumns moves boxes next to those that they have traffic with, which leaves fewer crossings. */
-function sortColumns(columns: string[][], lines: Graph["lines"]): string[][] {
-  const neighbours = new Map<string, string[]>()
-  for (const { from, to } of lines) {
-    neighbours.set(from, [...(neighbours.get(from) ?? []), to])
-    neighbours.set(to, [...(neighbours.get(to) ?? []), from])
-  }
-  const place = new Map<string, number>()
-  const remember = (column: string[]) => {
-    for (const [i, id] of column.entries()) place.set(id, (i + 0.5) / column.length)
-  }
-  columns.forEach(remember)
-  const wanted = (id: string) => {
-    const known = (neighbours.get(id) ?? []).map(n => place.get(n)).filter(p => p !== undefined)
-    return known.length > 0 ? known.reduce((a, b) => a + b, 0) / known.length : (place.get(id) ?? 0)
-  }
-  for (let sweep = 0; sweep < 4; sweep++) {
-    for (const column of sweep % 2 === 0 ? columns : [...columns].reverse()) {
-      const targets = new Map(column.map(id => [id, wanted(id)]))
-      column.sort((a, b) => (targets.get(a) ?? 0) - (targets.get(b) ?? 0))
-      remember(column)
-    }
-  }
-  return columns
-}
-
-function chunks(column: string[], rows: number): string[][] {
-  const parts = Math.ceil(column.length / rows)
-  const size = Math.ceil(column.length / parts)
-  return Array.from({ length: parts }, (_, i) => column.slice(i * size, (i + 1) * size))
+function around(all: Rect[]): Rect {
+  const [x, y] = [Math.min(...all.map(r => r.x)), Math.min(...all.map(r => r.y))]
+  const width = Math.max(1, ...all.map(r => r.x + r.width - x))
+  return { x, y, width, height: Math.max(1, ...all.map(r => r.y + r.height - y)) }
 }

@@ -1,4 +1,5 @@
 import { edges, refusals, useActivity } from "../data/activity"
+import { count } from "../data/format"
 import { healthOfService } from "../data/health"
 import { networkName, networks, services, stacks } from "../data/stacks"
 import { NoServices } from "../pages/noservices"
@@ -29,7 +30,7 @@ export function MapPage() {
   return (
     <Page
       title="Map"
-      facts="Which service calls which. Numbers are new connections per second, or requests where they are measured. Times are 95th percentiles."
+      facts="Each line begins with a dot at the caller. Numbers are requests or new connections per second. Times are 95th percentiles."
     >
       <div class="filters">
         <nav aria-label="View">
@@ -58,10 +59,11 @@ export function MapPage() {
 }
 
 function NotDrawn({ graph, of }: { graph: Graph; of: string }) {
-  if (graph.left === 0) return null
+  if (graph.left + graph.linesLeft === 0) return null
   return (
     <p class="quiet-text">
-      {graph.left} services without problems and with less traffic are not drawn.{" "}
+      {graph.left > 0 && `The map leaves out ${count(graph.left, "service")}. `}
+      {graph.linesLeft > 0 && `It has no room for ${count(graph.linesLeft, "line")}. `}
       <a href={link(["map"], { of, as: "table" })}>Show all as a table</a>
     </p>
   )

@@ -1,8 +1,8 @@
-import { edges, refusals, type SeenEdge } from "../data/activity"
+import { edges, refusals } from "../data/activity"
 import { byName, finePercent, latency, number, rate } from "../data/format"
 import { networkName, services } from "../data/stacks"
 import { live, splitKey } from "../data/state"
-import type { Refusal, Service } from "../data/types"
+import type { Edge, Refusal, Service } from "../data/types"
 import { portsOf } from "../pages/services"
 import { Section } from "../parts/page"
 import { type Column, Table } from "../parts/table"
@@ -18,10 +18,13 @@ export function nameOf(end: string): string {
   return end === "outside" ? "outside" : "other containers"
 }
 
+/** alarmOf returns the class for the failures of an edge. They are red only if the list of problems names its service. */
+export const alarmOf = (e: Edge) => (live.problem.value.has(e.to) ? "error" : "")
+
 const End = ({ id }: { id: string }) =>
   id.startsWith("service/") ? <a href={linkTo(id)}>{nameOf(id)}</a> : <span>{nameOf(id)}</span>
 
-const traffic: Column<SeenEdge>[] = [
+export const traffic: Column<Edge>[] = [
   { head: "From", cell: e => <End id={e.from} />, sort: (a, b) => byName(nameOf(a.from), nameOf(b.from)) },
   { head: "To", cell: e => <End id={e.to} />, sort: (a, b) => byName(nameOf(a.to), nameOf(b.to)) },
   { head: "Port", cell: e => e.port ?? "", kind: "number extra", sort: (a, b) => (a.port ?? 0) - (b.port ?? 0) },
@@ -29,7 +32,7 @@ const traffic: Column<SeenEdge>[] = [
   { head: "New", cell: e => rate(e.rate ?? 0), kind: "number", sort: (a, b) => (a.rate ?? 0) - (b.rate ?? 0) },
   {
     head: "Failing",
-    cell: e => (e.failures ? <span class="error">{rate(e.failures)}</span> : "–"),
+    cell: e => (e.failures ? <span class={alarmOf(e)}>{rate(e.failures)}</span> : "–"),
     kind: "number",
     sort: (a, b) => (a.failures ?? 0) - (b.failures ?? 0),
   },
@@ -68,14 +71,13 @@ function chosen<T extends { from: string; to: string }>(rows: readonly T[], of: 
   return rows.filter(r => (!of && ids.size === 0) || ids.has(r.from) || ids.has(r.to))
 }
 
-function figure(head: keyof NonNullable<SeenEdge["requests"]>, format: (n: number) => string): Column<SeenEdge> {
-  const value = (e: SeenEdge) => e.requests?.[head] ?? 0
-  const cell = (e: SeenEdge) => <span class={head === "Errors" && value(e) > 0 ? "error" : ""}>{format(value(e))}</span>
+function figure(head: keyof NonNullable<Edge["requests"]>, format: (n: number) => string): Column<Edge> {
+  const value = (e: Edge) => e.requests?.[head] ?? 0
+  const cell = (e: Edge) => <span class={head === "Errors" && value(e) > 0 ? alarmOf(e) : ""}>{format(value(e))}</span>
   return { head, cell, kind: "number", sort: (a, b) => value(a) - value(b) }
 }
 
-const requests = [
-  ...traffic.slice(0, 2),
+export const figures = [
   figure("Rate", rate),
   figure("Errors", finePercent),
   figure("Canceled", finePercent),
@@ -83,6 +85,8 @@ const requests = [
   figure("P95", latency),
   figure("P99", latency),
 ]
+
+const requests = [...traffic.slice(0, 2), ...figures]
 
 /** RequestTable lists what the proxies have measured. */
 export function RequestTable({ of, at }: { of: string; at: string }) {

@@ -87,6 +87,23 @@ test("a line of the map leads to the service that is called", () => {
   assert.ok(html.includes(`<a href="#/map?at=${encodeURIComponent(to)}" tabindex="-1">`), html)
 })
 
+test("failures are red only if a problem affects their service", () => {
+  for (const name of ["shop_web", "shop_api", "wiki", "report"]) {
+    const about = `service/${idOf(name)}`
+    edges.value = [{ from: "outside", to: about, rate: 2, failures: 1, seen: 0 }]
+    const { html } = show(small(), "#/map")
+    assert.match(html, /1\/s fail/)
+    assert.doesNotMatch(html, /class="failing/)
+    assert.doesNotMatch(show(small(), "#/map?as=table").html, /class="error"/)
+    const problem = { about, level: "warning", says: "Requests fail." } as const
+    for (const p of [problem, { ...problem, about: "cluster", effects: [problem] }]) {
+      const state = addProblem(small(), p)
+      assert.match(show(state, "#/map").html, /class="failing/)
+      assert.match(show(state, "").text, /4 problems to look at/)
+    }
+  }
+})
+
 test("every kind of object has a page", () => {
   const cases = {
     [`#/services/${idOf("shop_api")}`]: /Update in progress 2 of 6 tasks/,

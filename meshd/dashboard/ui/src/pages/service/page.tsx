@@ -16,6 +16,7 @@ import { Logs } from "./logs"
 import { Reach } from "./reach"
 import { Settings } from "./settings"
 import { Tasks } from "./tasks"
+import { Traffic } from "./traffic"
 
 export function ServicePage({ id }: { id: string }) {
   const service = live.service.value.get(id)
@@ -39,6 +40,7 @@ export function ServicePage({ id }: { id: string }) {
         label={`Parts of ${service.name}`}
         tabs={[
           { id: "", title: "Tasks", show: () => <Tasks service={service} /> },
+          { id: "traffic", title: "Traffic", show: () => <Traffic id={id} name={service.name} /> },
           { id: "logs", title: "Logs", show: () => <Logs service={service} /> },
           { id: "settings", title: "Settings", show: () => <Settings service={service} /> },
           { id: "network", title: "Network", show: () => <Reach service={service} /> },

@@ -3,6 +3,7 @@ import { RollBackStack } from "../../actions/stack"
 import { get, hasRole } from "../../data/api"
 import { type Deploy, stackPath } from "../../data/deploys"
 import { DialogButton } from "../../parts/dialog"
+import { Status } from "../../parts/health"
 import { useLoaded, usePolled } from "../../parts/load"
 import { PlanView } from "../../parts/plan"
 import { Pending, Warnings } from "../../parts/states"
@@ -21,9 +22,17 @@ export function Deploys({ stack }: { stack: string }) {
   )
 }
 
+const results = {
+  pending: { level: "busy", says: "rolling out" },
+  rolled_out: { level: "ok", says: "rolled out" },
+  failed: { level: "error", says: "failed" },
+  replaced: { level: "idle", says: "replaced before its result was known" },
+} as const
+
 export function DeployEntry({ stack, deploy: d, newest }: { stack: string; deploy: Deploy; newest: boolean }) {
   const [open, setOpen] = useState(newest)
-  const state = d.Open ? "being sent" : d.Incomplete ? "broke off" : d.Unfinished && "not rolled out"
+  const result = d.Result && results[d.Result]
+  const state = d.Open ? "being sent" : d.Incomplete ? "broke off" : !result && d.Unfinished && "not rolled out"
   const changed = `Changed: ${d.Changed?.join(", ") || "nothing"}`
   return (
     <li>
@@ -37,6 +46,12 @@ export function DeployEntry({ stack, deploy: d, newest }: { stack: string; deplo
         )}
       </header>
       {state && <Warnings texts={[state]} />}
+      {!state && result && (
+        <p>
+          <Status {...result} />
+          {d.Result === "failed" && d.Why && `: ${d.Why}`}
+        </p>
+      )}
       {!d.Open && !hasRole("operator") && <p class="quiet-text">{changed}</p>}
       {!d.Open && hasRole("operator") && (
         <details open={open} onToggle={e => setOpen(e.currentTarget.open)}>

@@ -50,6 +50,20 @@ test("viewers cannot return to a deploy", () => {
   }
 })
 
+test("a deploy shows its stored result", () => {
+  const deploy = { Number: 2, Time: "", Author: "ci", Changed: [], Unfinished: true }
+  for (const [more, want] of [
+    [{ Result: "pending" }, /ci rolling out Changed/],
+    [{ Result: "rolled_out" }, /ci rolled out Changed/],
+    [{ Result: "failed", Why: "web exits" }, /ci failed : web exits Changed/],
+    [{ Result: "replaced" }, /ci replaced before its result was known Changed/],
+    [{ Result: "pending", Open: true }, /ci being sent $/],
+    [{ Result: "failed", Incomplete: true }, /ci broke off Changed/],
+  ] as const) {
+    assert.match(textOf(<DeployEntry stack="shop" deploy={{ ...deploy, ...more }} newest />), want)
+  }
+})
+
 test("rules are in force only if all nodes enforce them", () => {
   const stack = { name: "shop", services: [], networks: [], secrets: [], configs: [] }
   assert.match(

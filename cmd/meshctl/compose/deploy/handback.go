@@ -1,0 +1,53 @@
+package deploy
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/meshd/meshd/cmd/meshctl/projects"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/protocol/project"
+)
+
+// HandBack lets Docker Compose run a project that has run in place, unless it still has services. With discard, Compose gets no containers.
+func HandBack(ctx context.Context, stack projects.Stack, discard bool) error {
+	if left, err := stack.Services(ctx); err != nil || len(left) > 0 {
+		return err
+	}
+	all, err := survey(ctx, stack.CLI, project.SurveyRequest{Project: stack.Name})
+	for _, s := range all {
+		if s.Error != "" && !discard && s.Error != project.TooOld {
+			fmt.Fprintln(stack.CLI.Err(), terminal.Printable("Note: if the project has run in place on node "+s.Hostname+", Docker Compose stays locked out there: "+s.Error))
+		}
+		if discard && slices.ContainsFunc(s.Containers, func(c project.Container) bool { return c.Running }) {
+			return fmt.Errorf("project %s runs under Docker Compose on node %s, with its volumes", stack.Name, s.Hostname)
+		}
+		if !s.Taken && (!discard || len(s.Containers) == 0) {
+			continue
+		}
+		copies, err := listVolumes(ctx, stack.CLI)
+		if err != nil {
+			return err
+		}
+		away := slices.DeleteFunc(copies, func(v report.Volume) bool {
+			return discard || v.NodeID == s.NodeID || v.Remote || !slices.ContainsFunc(v.Removed, func(owner string) bool { return strings.HasPrefix(owner, stack.Name+"_") })
+		})
+		for _, v := range away {
+			fmt.Fprintln(stack.CLI.Err(), terminal.Printable(fmt.Sprintf(`Warning: Docker Compose stays locked out, because volume %s is on node %s: `+
+				`run "meshctl volume move %[1]s --to %[3]s", and then this command again`, v.Name, v.Hostname, s.Hostname)))
+		}
+		if len(away) > 0 {
+			continue
+		}
+		if err := ask(ctx, stack.CLI, project.CallReturn, project.Move{Project: stack.Name, Node: s.NodeID, Discard: discard}, nil); err != nil {
+			return fmt.Errorf("give the project back to Docker Compose on node %s: %w", s.Hostname, err)
+		}
+		if s.Taken {
+			fmt.Fprintln(stack.CLI.Err(), terminal.Printable("Docker Compose can run the project on node "+s.Hostname+" again."))
+		}
+	}
+	return err
+}

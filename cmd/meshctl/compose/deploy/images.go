@@ -1,0 +1,160 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/containerd/errdefs"
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/compose/convert"
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/meshd/meshd/cmd/meshctl/compose"
+	"github.com/meshd/meshd/cmd/meshctl/images"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol/project"
+)
+
+// runningImage returns the image that a service has now, or "".
+func (d *projectDeploy) runningImage(name string) string {
+	if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil {
+		return c.Image
+	}
+	return d.inherited[name]
+}
+
+func (d *projectDeploy) pullsAlways(name string) bool {
+	return cmp.Or(d.Pull, d.written.Services[name].PullPolicy) == types.PullPolicyAlways
+}
+
+// imageName returns the name that the image of a service has in the cluster.
+func (d *projectDeploy) imageName(s types.ServiceConfig) string {
+	return cmp.Or(s.Image, strings.ToLower(d.written.Name+"_"+s.Name))
+}
+
+// composeImage returns the name that the image of a service has in Compose.
+func (d *projectDeploy) composeImage(s types.ServiceConfig) string {
+	return cmp.Or(s.Image, d.written.Name+"-"+s.Name)
+}
+
+// inheritImages gives new services the images that Compose has on the node. The same tag may be a later version in the registry, which
+// would convert the data.
+func (d *projectDeploy) inheritImages(ctx context.Context) error {
+	d.inherited = map[string]string{}
+	for name, s := range d.written.Services {
+		tag, err := images.Tagged(d.imageName(s))
+		if err != nil || d.facts.Node == "" || !d.here.Ran || d.here.Taken && len(d.here.Containers) == 0 || d.runningImage(name) != "" || d.pullsAlways(name) {
+			continue
+		}
+		local, _ := d.cli.Client().ImageInspect(ctx, d.composeImage(s)) // it need not exist
+		id := local.ID
+		for _, c := range d.here.Containers {
+			if c.Service == name && c.Running && (c.Tag == s.Image || s.Image == "") {
+				id = c.Image
+			}
+		}
+		if id == "" {
+			continue
+		}
+		refs, err := images.Pin(ctx, d.cli, report.PinRequest{Images: map[string]string{tag: id}, DryRun: true})
+		if err != nil {
+			return fmt.Errorf("service %s cannot keep the image that Compose has run: %w; add --pull always to take the newest one", name, err)
+		}
+		d.inherited[name] = refs[tag]
+	}
+	return nil
+}
+
+// describeImages chooses the image of each service, and learns what it declares. Deployed services have that in a label.
+func (d *projectDeploy) describeImages(ctx context.Context, stack *compose.Stack) error {
+	d.facts.Images = map[string]project.Image{}
+	for name, spec := range d.deployed {
+		var known project.Image
+		_ = json.Unmarshal([]byte(spec.Labels[label.ImageFacts]), &known) // otherwise the manager is asked
+		d.facts.Images[name] = known
+	}
+	for _, name := range d.written.ServiceNames() {
+		written := stack.Image(name)
+		auth, _ := command.RetrieveAuthTokenFromImage(d.cli.ConfigFile(), written) // the deploy reports the error
+		ref, err := d.resolve(ctx, name, written)
+		if err != nil {
+			return fmt.Errorf("service %s: %w", name, err)
+		}
+		req := project.ImageRequest{Project: d.written.Name, Ref: ref, Auth: onlyLogin(auth)}
+		image := d.facts.Images[name]
+		if image.Ref == req.Ref && strings.Contains(req.Ref, "@") {
+			continue
+		}
+		found, err := d.describe(ctx, name, req)
+		switch image.Ref = req.Ref; {
+		case err == nil:
+			image = found
+		case ctx.Err() != nil:
+			return err
+		case !d.DryRun && d.deployed[name].Name == "" && slices.ContainsFunc(d.volumes, func(v report.Volume) bool { return strings.HasPrefix(v.Name, d.written.Name+"_"+name+".") }):
+			return fmt.Errorf("service %s has data from its image's VOLUME, so the manager needs that image: %w", name, err)
+		default: // only workers may be able to get it; the volumes of the last image stay
+			d.undescribed = append(d.undescribed, name)
+		}
+		d.facts.Images[name] = image
+	}
+	return nil
+}
+
+// resolve returns the image that a service gets, with its digest if that is known.
+// A service that must pull fails without the registry, as in Compose, since a node would start the old image.
+func (d *projectDeploy) resolve(ctx context.Context, name, written string) (string, error) {
+	tag, err := images.Tagged(written)
+	switch {
+	case err != nil:
+		return written, nil //nolint:nilerr // it has a digest
+	case !d.pullsAlways(name) && (d.inherited[name] != "" || d.deployed[name].Labels[convert.LabelImage] == written):
+		return d.runningImage(name), nil
+	}
+	ref, err := lookUp(ctx, d.cli, tag)
+	if d.pullsAlways(name) && d.written.Services[name].Build == nil {
+		return ref, err
+	}
+	return cmp.Or(ref, tag), nil
+}
+
+// describe asks the manager about an image, which pulls it if necessary. If that fails, a task with the image may tell.
+func (d *projectDeploy) describe(ctx context.Context, name string, req project.ImageRequest) (image project.Image, err error) {
+	err = ask(ctx, d.cli, project.CallImage, req, &image)
+	if unavailable(err) {
+		d.oldManager = true
+		return image, err
+	}
+	if req.Pull = errdefs.IsNotFound(err) && !d.DryRun && strings.Contains(req.Ref, "@"); req.Pull {
+		fmt.Fprintln(d.cli.Err(), "Pulling", terminal.Printable(strings.Split(req.Ref, "@")[0]))
+		err = ask(ctx, d.cli, project.CallImage, req, &image)
+	}
+	if err != nil && d.runningImage(name) == req.Ref {
+		if c, _ := firstContainer(ctx, d.cli, d.written.Name+"_"+name); c.Config != nil {
+			return project.ImageOf(req.Ref, &container.Config{Volumes: c.Config.Volumes}), nil
+		}
+	}
+	return image, err
+}
+
+// revealsVolumes reports whether the new tasks show a VOLUME that was unknown before they ran. A second deploy then keeps it.
+func (d *projectDeploy) revealsVolumes(ctx context.Context) bool {
+	return !d.oldManager && slices.ContainsFunc(d.undescribed, func(name string) bool {
+		if d.runningImage(name) == d.facts.Images[name].Ref {
+			return false
+		}
+		c, err := firstContainer(ctx, d.cli, d.written.Name+"_"+name)
+		if err != nil {
+			fmt.Fprintln(d.cli.Err(), terminal.Printable(fmt.Sprintf(`Warning: cannot tell whether the image of service %s has a VOLUME, `+
+				`whose data a restart would lose; run "up" again: %v`, name, err)))
+		}
+		return unkept(c) != ""
+	})
+}

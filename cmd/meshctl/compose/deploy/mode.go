@@ -1,0 +1,200 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/containerd/errdefs"
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/compose/convert"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// site is what the cluster has of a project, beside its services.
+type site struct {
+	volumes []report.Volume
+	nodes   []swarm.Node
+	// here describes the node of a project in place.
+	here project.Survey
+}
+
+// ask makes one of the calls in package project.
+func ask(ctx context.Context, cli command.Cli, call string, in, out any) error {
+	return meshapi.New(cli.Client()).Post(ctx, project.Path+call, in, out)
+}
+
+// unavailable reports whether the manager is too old for a call, or the user is no admin.
+func unavailable(err error) bool {
+	return errdefs.IsNotImplemented(err) || err != nil && err.Error() == "page not found"
+}
+
+// survey returns what the nodes have, or nothing if the call is unavailable.
+func survey(ctx context.Context, cli command.Cli, req project.SurveyRequest) (all []project.Survey, err error) {
+	if err = ask(ctx, cli, project.CallSurvey, req, &all); unavailable(err) {
+		return nil, nil
+	}
+	return all, err
+}
+
+// listVolumes returns the copies of volumes on which tasks may start. Clusters of the first level know none.
+func listVolumes(ctx context.Context, cli command.Cli) (all []report.Volume, err error) {
+	if err = meshapi.New(cli.Client()).Get(ctx, "/mesh/volumes", nil, &all); unavailable(err) || err != nil && strings.Contains(err.Error(), "needs cluster level") {
+		return nil, nil
+	}
+	return slices.DeleteFunc(all, func(v report.Volume) bool { return v.Released || v.Invalid }), err
+}
+
+// locate decides whether the project is sent or runs in place. A project keeps its mode, also after "down" if it has left data.
+func (d *projectDeploy) locate(ctx context.Context, p *types.Project) (err error) {
+	nodes, nodesErr := d.cli.Client().NodeList(ctx, client.NodeListOptions{})
+	if d.volumes, err = listVolumes(ctx, d.cli); err != nil || nodesErr != nil {
+		return cmp.Or(err, nodesErr)
+	}
+	d.nodes, d.facts.Volumes = nodes.Items, d.knownVolumes()
+	node, dir := d.storedPlace()
+	asked, sent := d.InPlace || d.TakeOver, d.sentData(p)
+	req := project.SurveyRequest{Project: p.Name, Paths: []string{p.WorkingDir}}
+	switch {
+	case asked && sent != "":
+		return fmt.Errorf(`project %s cannot run in place, because %s: run "meshctl compose down", copy the data here with "meshctl volume export", and remove the volume`, p.Name, sent)
+	case asked:
+	case node == "" && len(d.deployed) > 0:
+		return nil
+	default:
+		req.Node = node
+	}
+	all, err := survey(ctx, d.cli, req)
+	if err != nil {
+		return err
+	}
+	for _, s := range all {
+		switch {
+		case s.Machine == project.ThisMachine() && s.Inodes[p.WorkingDir] == translate.Inode(p.WorkingDir) && sent == "":
+			d.here = s
+		case s.Error != "" && s.NodeID == node && !asked:
+			return fmt.Errorf("project %s runs in place on node %s: %s", p.Name, s.Hostname, s.Error)
+		case len(s.Containers) > 0:
+			return fmt.Errorf(`Docker Compose has containers of project %s on node %s: to keep their data, run "meshctl compose up" there, in %s; otherwise remove them`, //nolint:staticcheck // a name
+				p.Name, s.Hostname, cmp.Or(s.Containers[0].Directory, "its directory"))
+		}
+	}
+	return d.chooseMode(ctx, p, node, dir)
+}
+
+// knownVolumes returns translate.Facts.Volumes.
+func (d *projectDeploy) knownVolumes() map[string][]string {
+	nodes := map[string][]string{}
+	for _, spec := range d.deployed {
+		for _, m := range spec.TaskTemplate.ContainerSpec.Mounts {
+			nodes[m.Source] = nil
+		}
+	}
+	for _, v := range d.volumes {
+		nodes[v.Name] = append(nodes[v.Name], v.NodeID)
+	}
+	return nodes
+}
+
+// chooseMode completes locate. node and dir are the results of storedPlace.
+func (d *projectDeploy) chooseMode(ctx context.Context, p *types.Project, node, dir string) error {
+	switch asked := d.InPlace || d.TakeOver; {
+	case asked && d.here.NodeID == "":
+		return errors.New("a project runs in place only if an admin starts it on a node with a current meshd, in a directory of that node")
+	case asked:
+	case node != "" && (d.here.NodeID != node || dir != "" && !sameFile(dir, p.WorkingDir)):
+		return fmt.Errorf("project %s runs in place in %s on node %s: run this command there, as an admin. If you have moved the directory with its data, add --in-place",
+			p.Name, cmp.Or(dir, "a directory"), d.hostname(node))
+	case node == "" && (d.here.NodeID == "" || !d.needsPlace(p)):
+		return nil
+	}
+	d.facts.Node, d.facts.Shared = d.here.NodeID, map[string]project.Network{}
+	borrowed, err := d.cli.Client().NetworkList(ctx, client.NetworkListOptions{Filters: client.Filters{}.Add("label", convert.LabelNamespace+"="+p.Name)})
+	for _, n := range p.Networks {
+		if d.here.Networks[n.Name].Shared || slices.ContainsFunc(borrowed.Items, func(o network.Summary) bool { return o.Labels[label.EngineNetwork] == n.Name }) {
+			d.facts.Shared[n.Name] = project.Network{Shared: true, Internal: d.here.Networks[n.Name].Internal}
+		}
+	}
+	return cmp.Or(err, d.checkContainers())
+}
+
+// needsPlace reports whether Compose has run the project on this node, or it uses something here that cannot be sent.
+func (d *projectDeploy) needsPlace(p *types.Project) bool {
+	for _, n := range p.Networks {
+		if d.here.Networks[n.Name].Shared {
+			return true
+		}
+	}
+	all, _ := p.WithProfiles([]string{"*"}) // it returns no error
+	_, _, err := d.translate(all)
+	return d.here.Ran || d.here.Taken || errors.Is(err, translate.ErrNotSent)
+}
+
+// storedPlace returns where the project has run in place. Both results may be empty.
+func (d *projectDeploy) storedPlace() (node, dir string) {
+	for _, name := range slices.Concat(d.written.ServiceNames(), slices.Sorted(maps.Keys(d.deployed))) {
+		if node, dir, found := strings.Cut(d.deployed[name].Labels[label.InPlace], ":"); found {
+			return node, dir
+		}
+	}
+	if i := slices.IndexFunc(d.volumes, func(v report.Volume) bool { return translate.IsInPlace(d.written.Name, v.Name) }); i >= 0 && len(d.deployed) == 0 {
+		node = d.volumes[i].NodeID
+	}
+	return node, ""
+}
+
+// sentData names a volume that has the data of one of the project's paths, or returns "".
+func (d *projectDeploy) sentData(p *types.Project) string {
+	paths := translate.SentVolumes(p)
+	for _, v := range d.volumes {
+		if paths[v.Name] != "" {
+			return fmt.Sprintf("the data of %s is in the volume %s", paths[v.Name], v.Name)
+		}
+	}
+	return ""
+}
+
+func sameFile(a, b string) bool {
+	x, errA := os.Stat(a)
+	y, errB := os.Stat(b)
+	return filepath.Clean(a) == filepath.Clean(b) || errA == nil && errB == nil && os.SameFile(x, y)
+}
+
+func (s site) hostname(node string) string {
+	if i := slices.IndexFunc(s.nodes, func(n swarm.Node) bool { return n.ID == node }); i >= 0 {
+		return s.nodes[i].Description.Hostname
+	}
+	return node
+}
+
+func (d *projectDeploy) printMode() {
+	mode := "is sent: the nodes get copies of its files"
+	if d.facts.Node != "" {
+		mode = "runs in place: in " + d.written.WorkingDir + " on node " + d.here.Hostname
+	}
+	if !d.Quiet {
+		fmt.Fprintln(d.cli.Err(), terminal.Printable("Project "+d.written.Name+" "+mode))
+	}
+	if i := slices.IndexFunc(d.nodes, func(n swarm.Node) bool { return !store.Supports(&n.Description, feature.Compose) }); i >= 0 {
+		fmt.Fprintf(d.cli.Err(), "Warning: node %s needs a newer meshd. Until all have one, a task may be killed before it is healthy, and may lose the data in its image's VOLUME\n",
+			terminal.Printable(d.nodes[i].Description.Hostname))
+	}
+}

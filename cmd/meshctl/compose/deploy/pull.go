@@ -1,0 +1,140 @@
+package deploy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/containerd/errdefs"
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/compose/convert"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/compose"
+	"github.com/meshd/meshd/cmd/meshctl/images"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+)
+
+// A service keeps the digest of its image, and a node pulls that when it gets a task. So Pull notes which of the deployed images are
+// outdated, and the next deploy looks their tags up again. The note is a label of a config, which all clients see, and which goes with
+// the stack. A change of the service would run jobs again, and new data of the config would count as a deploy.
+const outdatedConfig, outdatedLabel = "_outdated-images", "outdated."
+
+// PullOptions are the flags of "compose pull".
+type PullOptions struct {
+	IncludeDeps, IgnoreFailures, IgnoreBuildable, Quiet bool
+}
+
+// Pull looks for newer images of services, which the next deploy then uses.
+func (o *Project) Pull(ctx context.Context, cli command.Cli, services []string, pull PullOptions) (failed error) {
+	d, _, err := o.begin(ctx, cli, UpOptions{Services: services, NoDeps: !pull.IncludeDeps})
+	if err != nil {
+		return err
+	}
+	labels, err := outdated(ctx, cli.Client(), d.written.Name)
+	if err != nil {
+		return err
+	}
+	for _, name := range d.written.ServiceNames() {
+		s := d.written.Services[name]
+		if s.Image == "" || s.Build != nil && pull.IgnoreBuildable || s.PullPolicy == types.PullPolicyNever || s.PullPolicy == types.PullPolicyBuild {
+			continue
+		}
+		ref, err := lookUp(ctx, cli, s.Image)
+		if err == nil {
+			err = replaceLocal(ctx, cli, s.Image, ref)
+		}
+		switch {
+		case err != nil && (s.Build != nil || pull.IgnoreFailures):
+			fmt.Fprintln(cli.Err(), "Warning:", terminal.Printable(err.Error()))
+		case err != nil:
+			failed = errors.Join(failed, err)
+		case !pull.Quiet:
+			fmt.Fprintln(cli.Err(), terminal.Printable(name+": found "+ref))
+		}
+		for other, spec := range d.deployed { // as in Compose, the tag changes for all
+			if runs := spec.TaskTemplate.ContainerSpec.Image; err == nil && runs != ref && (other == name || spec.Labels[convert.LabelImage] == s.Image) {
+				labels[outdatedLabel+other] = runs
+			}
+		}
+	}
+	if len(labels) > 0 {
+		labels[convert.LabelNamespace] = d.written.Name
+		spec := swarm.SecretSpec{Annotations: swarm.Annotations{Labels: labels}, Data: []byte("meshctl compose pull\n")}
+		_, err = object{name: d.written.Name + outdatedConfig}.put(ctx, cli.Client(), spec)
+	}
+	return errors.Join(failed, err)
+}
+
+// lookUp returns the name of an image with its current digest.
+func lookUp(ctx context.Context, cli command.Cli, image string) (string, error) {
+	if strings.Contains(image, "@") {
+		return image, nil
+	}
+	tagged, err := images.Tagged(image)
+	if err != nil {
+		return "", err
+	}
+	auth, err := command.RetrieveAuthTokenFromImage(cli.ConfigFile(), image)
+	if err != nil {
+		return "", err
+	}
+	found, err := cli.Client().DistributionInspect(ctx, tagged, client.DistributionInspectOptions{EncodedRegistryAuth: auth})
+	if err != nil {
+		return "", fmt.Errorf("cannot pull %s: %w", image, err)
+	}
+	return tagged + "@" + found.Descriptor.Digest.String(), nil
+}
+
+// replaceLocal pulls an image if the manager's engine has an older one under its tag. After "down", a project in place starts with that.
+func replaceLocal(ctx context.Context, cli command.Cli, image, ref string) error {
+	_, digest, _ := strings.Cut(ref, "@")
+	local, _ := cli.Client().ImageInspect(ctx, image)  // it need not exist, and deployers do not see it
+	own, _ := compose.Pinned(ctx, cli.Client(), image) // likewise
+	if local.ID == "" || local.ID == digest || own == ref || strings.Contains(strings.Join(local.RepoDigests, " "), digest) {
+		return nil
+	}
+	auth, _ := command.RetrieveAuthTokenFromImage(cli.ConfigFile(), image) // the lookup has used it
+	pulling, err := cli.Client().ImagePull(ctx, image, client.ImagePullOptions{RegistryAuth: auth})
+	if errdefs.IsPermissionDenied(err) { // only admins run projects in place
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return pulling.Wait(ctx)
+}
+
+// outdated returns the notes of Pull.
+func outdated(ctx context.Context, api client.APIClient, stack string) (map[string]string, error) {
+	found, err := api.ConfigInspect(ctx, stack+outdatedConfig, client.ConfigInspectOptions{})
+	labels := map[string]string{}
+	if maps.Copy(labels, found.Config.Spec.Labels); errdefs.IsNotFound(err) {
+		err = nil
+	}
+	return labels, err
+}
+
+// followImages applies the results of Pull and Build to the chosen services.
+func (d *projectDeploy) followImages(ctx context.Context) error {
+	api := d.cli.Client()
+	labels, err := outdated(ctx, api, d.written.Name)
+	d.built = map[string]string{}
+	for name, s := range d.written.Services {
+		if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil && labels[outdatedLabel+name] == c.Image && s.PullPolicy != types.PullPolicyBuild {
+			s.PullPolicy = types.PullPolicyAlways
+			d.written.Services[name] = s
+		}
+		if s.Build != nil && !d.TakeOver { // a take-over keeps the images that run
+			ref, err := compose.Pinned(ctx, api, d.imageName(s))
+			if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsNotImplemented(err) { // Build fails for these managers and names
+				return err
+			}
+			d.built[name] = ref
+		}
+	}
+	return err
+}

@@ -1,0 +1,88 @@
+package conditions
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/attempts"
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// maxPorts is the number of ports of a virtual IP on which a client can fail before it counts as a scanner.
+const maxPorts = 5
+
+// lookAtConnections judges published ports and virtual IPs.
+func (m *monitor) lookAtConnections() {
+	view := m.View()
+	if all, err := m.Traffic(); err == nil && len(view.Nodes) > 0 {
+		before, ids := m.balanced, serviceIDs(view)
+		m.balanced = ways{}
+		for _, t := range all {
+			key := wayKey{ids[t.Name], describeKey(t.Key)}
+			if w := before[key]; key.service != "" && (w != nil || len(t.Outcomes) > 0 || t.Unserved > 0) {
+				m.balanced[key] = cmp.Or(w, &way{})
+				m.balanced[key].addConnections(key, t)
+			}
+		}
+	}
+	m.add(m.balanced.conditions()...)
+}
+
+func (w *way) addConnections(key wayKey, t *ebpf.Traffic) {
+	results := [...]attempts.Result{ebpf.Refused: attempts.Refused, ebpf.Reset: attempts.Broken, ebpf.Silent: attempts.Silent}
+	failedAt := map[netip.Addr][]uint16{}
+	for _, o := range t.Outcomes {
+		if ports := failedAt[o.Client]; o.Ending != ebpf.Served && len(ports) <= maxPorts && !slices.Contains(ports, o.Port) {
+			failedAt[o.Client], w.port = append(ports, o.Port), o.Port
+		}
+	}
+	for _, o := range t.Outcomes {
+		if len(failedAt[o.Client]) <= maxPorts {
+			w.connections.Add(o.Client, results[o.Ending], 1)
+		}
+	}
+	w.connections.Add(netip.Addr{}, attempts.Succeeded, int64(t.Served))
+	now := web.Traffic{Service: key.service, Route: key.name, Counts: w.connections.Read(), Unserved: w.previous.Unserved}
+	if !t.LocalOnly && !t.Hold { // these have no backend on purpose
+		now.Unserved += int64(t.Unserved)
+	}
+	for _, b := range t.Backends {
+		if !b.Draining && !b.Away && len(now.Tasks) < web.NamedTasks {
+			now.Tasks = append(now.Tasks, b.Addr.String())
+		}
+	}
+	w.update(store.ConnectionsFail, now)
+}
+
+func serviceIDs(v agent.View) map[string]string {
+	ids := map[string]string{}
+	for _, t := range v.Tasks {
+		ids[t.ServiceName] = t.Task.ServiceID
+	}
+	for _, n := range v.Networks {
+		for _, s := range n.Services {
+			ids[s.Name] = s.ID
+		}
+	}
+	return ids
+}
+
+func describeKey(k ipvs.Key) string {
+	if !k.Published() {
+		return "its virtual IP " + k.VIP.String()
+	}
+	text := fmt.Sprint("its published port ", k.Port)
+	if k.Protocol == ipvs.UDP {
+		text += "/udp"
+	}
+	if k.VIP.IsValid() {
+		text += " at " + k.VIP.String()
+	}
+	return text
+}

@@ -1,0 +1,28 @@
+package conditions
+
+import (
+	"context"
+
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// lookAtWriters finds what else can write to the data of tasks. It reads all of /proc, so it skips every other look.
+func (m *monitor) lookAtWriters(ctx context.Context) {
+	before := m.had(store.ForeignWriter, store.SecondServer)
+	if m.Intruders == nil || m.looks%2 != 0 && len(before) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	found, err := m.Intruders(ctx)
+	for service, i := range found {
+		c := store.Condition{Type: store.ForeignWriter, Service: service, Name: i.Container, Count: int64(i.PID)}
+		if c.Error = i.Name + " can write to " + i.Data; i.Server != "" {
+			c.Type, c.Error = store.SecondServer, i.Name+" also runs "+i.Server+" on "+i.Data
+		}
+		m.add(c)
+	}
+	if err != nil { // the result is incomplete
+		m.add(before...)
+	}
+}

@@ -1,0 +1,32 @@
+package judge
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// A scheduled job is overdue after this many periods without a success, and no sooner than after minOverdue.
+const overduePeriods, minOverdue = 3, time.Minute
+
+// overdueJob reports a scheduled job that does not succeed, whatever the reason.
+func (sc *serviceCase) overdueJob() *Finding {
+	s := sc.service.Schedule
+	if s == nil || s.Fruitless < overduePeriods || sc.done > 0 && sc.done >= sc.wanted || !sc.Passed(s.FruitlessSince.Add(minOverdue)) {
+		return nil
+	}
+	name := sc.service.Spec.Name
+	f := &Finding{Brief: " does not succeed", Problem: store.Problem{
+		Reason: "job_overdue", Severity: store.SeverityError, Since: s.FruitlessSince,
+		Cause:  " has not succeeded in any run that was due since " + s.FruitlessSince.UTC().Format(expiryLayout),
+		Advice: "see `meshctl service ps --no-trunc " + name + "`",
+	}}
+	if sc.running > 0 {
+		f.Cause += ": a task still runs"
+		f.Advice = fmt.Sprintf("see `meshctl service logs %s`. If it hangs, `meshctl service update --detach --force %[1]s` starts it again. "+
+			"The label %s limits the time of each run", name, label.Timeout)
+	}
+	return f
+}

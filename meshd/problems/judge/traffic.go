@@ -1,0 +1,69 @@
+package judge
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// conditionOfWay returns the finding for requests or connections that fail on a node, or zero if they are no problem.
+func conditionOfWay(c *Case, s *store.Service, node string, is store.Condition) (f Finding) {
+	if r := s.Spec.Mode.Replicated; r != nil && r.Replicas != nil && *r.Replicas == 0 {
+		return Finding{}
+	}
+	c.Passed(c.Now.Add(5 * time.Second)) // this is cheaper than to observe all tasks
+	f.Subject, f.Check, f.Severity, f.For = OfService(s), "requests", store.SeverityError, twoLooks
+	f.Brief, f.CausedBy = "requests to "+s.Spec.Name+" fail", []string{TasksFail(s.ID)}
+	runs := false
+	for _, t := range c.TasksOfService(s.ID) {
+		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
+			runs, f.CausedBy = true, append(f.CausedBy, NodeDown(t.NodeID), EngineSilent(t.NodeID))
+		}
+	}
+	switch {
+	case is.Type != store.RouteUnserved:
+		what := map[store.ConditionType]string{store.RouteFails: "requests", store.ConnectionsFail: "connections"}[is.Type]
+		f.Cause = fmt.Sprintf("%s to service %s fail: %d of %d for %s on node %s", what, s.Spec.Name, is.Count, is.Total, is.Name, node)
+		f.Advice = "see `meshctl service logs " + s.Spec.Name + "`. `meshctl doctor` checks where it listens, and the paths between the nodes"
+	case runs || c.Problem(TasksFail(s.ID)) != nil || c.Problem(ID(store.KindService, s.ID, f.Check, "")) != nil:
+		f.For, f.Cause = threeLooks, fmt.Sprintf("requests to service %s fail: node %s reaches no task for %s", s.Spec.Name, node, is.Name)
+		f.Advice = "see `meshctl service ps " + s.Spec.Name + "`. If tasks run, `meshctl doctor` tests the connections between the nodes"
+	default:
+		return Finding{} // the judge of tasks knows whether the gap is too long for an update, a drain or a move
+	}
+	return f
+}
+
+// conditionOfCalls returns the finding for calls that the proxy of a node cannot serve.
+func conditionOfCalls(of store.Subject, node string, is store.Condition) (f Finding) {
+	f.Subject, f.Check, f.Severity, f.For, f.Cause = of, "calls", store.SeverityWarning, twoLooks, "calls fail on node "+node
+	f.Advice = fmt.Sprintf("remove %s from the label %s of service %s, unless both ends speak HTTP or gRPC without TLS", is.Name, label.Protocol, of.Name)
+	if is.Name == "" {
+		f.Severity, f.Advice = store.SeverityError, "the container must leave that port free on its loopback addresses"
+	}
+	return f
+}
+
+// conditionOfPort returns the finding for a port that the HTTP proxy does not get. While only labels for Traefik make routes, it is zero:
+// Traefik itself may still serve them.
+func conditionOfPort(c *Case, n *store.Node, is store.Condition) (f Finding) {
+	routed := func(s *store.Service) bool { return label.AsksHTTP(label.WithoutTranslated(s.Active().Labels)) }
+	switch s := c.ServiceByName(is.Name); {
+	case s == nil && is.Name != "", !slices.ContainsFunc(c.Services(), routed):
+		return f
+	case s == nil:
+		f.Subject, f.Severity = OfNode(n), store.SeverityWarning
+		f.Cause = fmt.Sprintf("another program has port %d on node %s", is.Count, f.Subject.Name)
+		f.Advice = fmt.Sprintf("on %s, find it with `ss -ltnp sport = :%d`, and stop it", f.Subject.Name, is.Count)
+	default:
+		f.Subject, f.Severity, f.Cause = OfService(s), store.SeverityError, fmt.Sprintf("service %s publishes port %d", is.Name, is.Count)
+		f.Advice = "let it publish another port, or give it a host name with the label " + label.HTTPHost + " instead"
+	}
+	f.Check, f.For, f.Cause = "ports", twoLooks, f.Cause+", so no service gets requests by its host name there"
+	return f
+}

@@ -1,0 +1,67 @@
+package judge
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/leader/services"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// conditionOfWriter returns the finding for something else that writes to the data of a service.
+func conditionOfWriter(s *store.Service, node string, is store.Condition) (f Finding) {
+	f.Subject, f.Check, f.Item, f.Severity, f.For = OfService(s), checkVolumes, string(is.Type), store.SeverityWarning, twoLooks
+	f.Cause = fmt.Sprintf("the data of service %s on node %s has a second writer", s.Spec.Name, node)
+	if is.Type == store.SecondServer {
+		f.Severity, f.For = store.SeverityError, 0
+	}
+	switch {
+	case is.Name != "" && strings.Trim(is.Name, "0123456789abcdef") == "":
+		f.Advice = fmt.Sprintf("on %s, stop it: `docker stop %s`", node, is.Name)
+	case is.Count > 1:
+		f.Advice = fmt.Sprintf("on %s, stop it: `kill %d`", node, is.Count)
+	default:
+		f.Advice = oneServerAdvice(s)
+	}
+	if is.Type == store.ForeignWriter {
+		f.Advice += ". If it only reads, mount the volume read-only there. If it should write, silence this problem"
+	}
+	return f
+}
+
+// oneServerAdvice is for a service whose task has the data directory of another database server.
+func oneServerAdvice(s *store.Service) string {
+	if s.Spec.Mode.Replicated != nil && services.Tasks(s.Spec.Mode, 0) > 1 {
+		return "run one replica: `meshctl service scale " + s.Spec.Name + "=1`, or put {{.Task.Slot}} into the name of the volume"
+	}
+	return "stop the other server, or give each a volume of its own"
+}
+
+// waitingServerAdvice is for a service whose task waits for another database server.
+func waitingServerAdvice(v *store.View, s *store.Service) string {
+	for t := range v.EachTaskOfService(s.ID) {
+		if n := v.Node(t.NodeID); volumes.MayServe(v, t) && !placement.Reached(n) {
+			return fmt.Sprintf("bring node %s back. If it is off for good: `docker node rm %s`. With the label %s=true, the task moves by itself",
+				OfNode(n).Name, n.ID, label.Fence)
+		}
+	}
+	return oneServerAdvice(s)
+}
+
+// judgeDowngrade reports a node that has stamped its volumes, and no longer can.
+func judgeDowngrade(c *Case, n *store.Node) {
+	stamped := func(v *store.Volume) bool { return !v.Written.IsZero() && len(v.Services) > 0 }
+	if n.Supports(feature.Compose) || !slices.ContainsFunc(c.VolumesOnNode(n.ID), stamped) { // stamps came with that feature
+		return
+	}
+	c.Report(Finding{Problem: store.Problem{
+		Subject: OfNode(n), Check: checkVolumes, Reason: "node_downgraded", Severity: store.SeverityWarning,
+		Cause:  "node " + OfNode(n).Name + " has an earlier meshd again; if it has returned to a snapshot, its tasks use old data",
+		Advice: "check its data. Once it is upgraded again, it tells whether its volumes are outdated",
+	}})
+}

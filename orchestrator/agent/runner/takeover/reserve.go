@@ -1,0 +1,67 @@
+package takeover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// A forgotten cron job may still run "docker compose up -d" at the engine's socket, which meshd does not see. Compose gives up before it
+// starts anything if the name of a container is taken. A placeholder never runs, so "docker exec" and "docker restart" fail, too.
+
+// Reserve creates the placeholders that are missing, as after a prune.
+func (h *Host) Reserve(ctx context.Context) (err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, name := range h.taken() {
+		r, failure := h.load(name)
+		if failure == nil {
+			failure = h.reserve(ctx, name, r)
+		}
+		err = errors.Join(err, failure)
+	}
+	return err
+}
+
+func (h *Host) reserve(ctx context.Context, project string, r *record) error {
+	for name := range r.Reserved {
+		if err := h.createEmpty(ctx, name, "", map[string]string{label.Reserved: project}, nil); err != nil && !errdefs.IsConflict(err) {
+			return fmt.Errorf("reserve the name %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// createEmpty creates a container that cannot start.
+func (h *Host) createEmpty(ctx context.Context, name, hostname string, labels map[string]string, mounts []mount.Mount) error {
+	o := client.ContainerCreateOptions{
+		Name:       name,
+		Config:     &container.Config{Image: moved, Entrypoint: []string{moved}, Hostname: cmp.Or(hostname, moved), Labels: labels},
+		HostConfig: &container.HostConfig{NetworkMode: network.NetworkNone, Mounts: mounts},
+	}
+	_, err := h.Engine.API().ContainerCreate(ctx, o)
+	if errdefs.IsNotFound(err) {
+		if err = h.Helpers.ImportEmpty(ctx, moved); err == nil {
+			_, err = h.Engine.API().ContainerCreate(ctx, o)
+		}
+	}
+	return err
+}
+
+func (h *Host) removeUnstarted(ctx context.Context, which client.Filters) error {
+	all, err := h.Engine.Containers(ctx, which.Add("status", string(container.StateCreated)))
+	for _, c := range all {
+		_, failure := h.Engine.API().ContainerRemove(ctx, c.ID, client.ContainerRemoveOptions{})
+		err = errors.Join(err, unlessGone(failure))
+	}
+	return err
+}

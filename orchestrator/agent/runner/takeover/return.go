@@ -1,0 +1,230 @@
+package takeover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/overlay/attach/netopt"
+)
+
+// Return implements project.CallReturn. The stack must have been removed.
+func (h *Host) Return(ctx context.Context, m project.Move) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r, err := h.load(m.Project)
+	if err != nil {
+		return err
+	}
+	if left, err := h.Engine.TaskContainers(ctx, ofProject(m.Project).Add("status", "running", "paused")); err != nil || len(left) > 0 {
+		return cmp.Or(err, errors.New("tasks of the project are still running"))
+	}
+	switch err = cmp.Or(h.removeOverlays(ctx, m.Project, r), h.removeUnstarted(ctx, client.Filters{}.Add("label", label.Reserved+"="+m.Project))); {
+	case err != nil:
+	case m.Discard: // those of an earlier call
+		err = h.removeUnstarted(ctx, ofProject(m.Project).Add("label", label.ComposeOneOff))
+	default:
+		err = h.restore(ctx, m.Project, r)
+	}
+	if err != nil {
+		return err
+	}
+	err = os.RemoveAll(h.file(m.Project))
+	for _, c := range r.Originals {
+		if m.Start && c.State.Running {
+			_, failure := h.Engine.API().ContainerStart(ctx, c.Name[1:], client.ContainerStartOptions{})
+			err = errors.Join(err, failure)
+		}
+	}
+	return err
+}
+
+// Leave returns all projects, because the node leaves its cluster. One whose volumes have moved away keeps its placeholders, since Compose
+// would start it without its data.
+func (h *Host) Leave(ctx context.Context) (err error) {
+	for _, name := range h.taken() {
+		r, failure := h.load(name)
+		if failure == nil && h.hasVolumes(ctx, r) {
+			failure = h.Return(ctx, project.Move{Project: name})
+		}
+		err = errors.Join(err, failure, os.RemoveAll(h.file(name)))
+	}
+	return err
+}
+
+// Forget drops the records of all projects, and leaves their placeholders. So Compose does not start them on the copy of a machine.
+func (h *Host) Forget() (err error) {
+	for _, name := range h.taken() {
+		err = errors.Join(err, os.RemoveAll(h.file(name)))
+	}
+	return err
+}
+
+func (h *Host) hasVolumes(ctx context.Context, r *record) bool {
+	names := map[string]string{}
+	for _, c := range r.Originals {
+		for _, m := range c.Mounts {
+			names[m.Name] = cmp.Or(r.Renamed[m.Name], m.Name)
+		}
+	}
+	delete(names, "")
+	return len(h.mountsOf(ctx, names)) == len(names)
+}
+
+// removeOverlays removes what the engine still has of the stack's networks. Compose would take them for its own.
+func (h *Host) removeOverlays(ctx context.Context, name string, r *record) error {
+	defer h.Helpers.Networks.ForgetNetworks()
+	list, err := h.Engine.API().NetworkList(ctx, client.NetworkListOptions{Filters: client.Filters{}.Add("label", netopt.Network)})
+	for _, n := range list.Items {
+		if n.Name == name+"_default" || slices.ContainsFunc(r.Networks, func(o network.Network) bool { return o.Name == n.Name }) {
+			_, failure := h.Engine.API().NetworkRemove(ctx, n.ID, client.NetworkRemoveOptions{})
+			err = errors.Join(err, unlessGone(failure))
+		}
+	}
+	return err
+}
+
+// restore gives Compose its networks, images and containers.
+func (h *Host) restore(ctx context.Context, name string, r *record) (err error) {
+	for _, n := range r.Networks {
+		err = errors.Join(err, h.createNetwork(ctx, n))
+	}
+	for _, c := range r.Reserved { // an older image may not read the data any more
+		if image, failure := h.Puller.Images().Find(ctx, c.Image); failure == nil && r.Finished && !strings.Contains(c.Tag, "@") {
+			_, failure = h.Engine.API().ImageTag(ctx, client.ImageTagOptions{Source: image, Target: c.Tag})
+			err = errors.Join(err, failure)
+		}
+	}
+	sourcesFirst := func(a, b container.InspectResponse) int {
+		return len(a.HostConfig.VolumesFrom) - len(b.HostConfig.VolumesFrom)
+	}
+	for _, c := range slices.SortedStableFunc(slices.Values(r.Originals), sourcesFirst) {
+		_, failure := h.Engine.API().ContainerInspect(ctx, c.ID, client.ContainerInspectOptions{})
+		if errdefs.IsNotFound(failure) {
+			failure = h.clone(ctx, c, r)
+		} else if failure == nil {
+			failure = h.revive(ctx, c, r)
+		}
+		err = errors.Join(err, failure)
+	}
+	for _, c := range r.Reserved {
+		if err == nil {
+			err = h.bequeath(ctx, name, c)
+		}
+	}
+	return err
+}
+
+func (h *Host) createNetwork(ctx context.Context, n network.Network) error {
+	if _, err := h.Engine.API().NetworkInspect(ctx, n.Name, client.NetworkInspectOptions{}); !errdefs.IsNotFound(err) {
+		return err
+	}
+	o := client.NetworkCreateOptions{
+		Driver: n.Driver, IPAM: &n.IPAM, EnableIPv6: &n.EnableIPv6, Internal: n.Internal, Attachable: n.Attachable, Options: n.Options, Labels: n.Labels,
+	}
+	_, err := h.Engine.API().NetworkCreate(ctx, n.Name, o)
+	if err != nil { // another network may have its subnet now
+		o.IPAM = nil
+		_, err = h.Engine.API().NetworkCreate(ctx, n.Name, o)
+	}
+	return err
+}
+
+// revive undoes Take for a container that still exists.
+func (h *Host) revive(ctx context.Context, c container.InspectResponse, r *record) error {
+	for _, m := range c.Mounts {
+		if name := r.Renamed[m.Name]; name != "" && !storage.HasData(m.Source) {
+			if err := unlessGone(h.Storage.Rename(ctx, name, m.Name, nil)); err != nil {
+				return err
+			}
+		}
+	}
+	_, err := h.Engine.API().ContainerUpdate(ctx, c.ID, client.ContainerUpdateOptions{RestartPolicy: &c.HostConfig.RestartPolicy})
+	return errors.Join(err, h.rename(ctx, c.ID, c.Name), h.reconnect(ctx, c.ID, c))
+}
+
+// reconnect gives a container the networks of an original. They may have new IDs.
+func (h *Host) reconnect(ctx context.Context, id string, c container.InspectResponse) (err error) {
+	api, leave := h.Engine.API(), client.NetworkDisconnectOptions{Container: id, Force: true}
+	_, _ = api.NetworkDisconnect(ctx, moved, leave) // it need not be connected
+	for name, e := range c.NetworkSettings.Networks {
+		if container.NetworkMode(name).IsUserDefined() {
+			_, _ = api.NetworkDisconnect(ctx, name, leave) // likewise
+			_, failure := api.NetworkConnect(ctx, name, client.NetworkConnectOptions{Container: id, EndpointConfig: &network.EndpointSettings{
+				IPAMConfig: e.IPAMConfig, Links: e.Links, Aliases: e.Aliases, DriverOpts: e.DriverOpts, GwPriority: e.GwPriority,
+			}})
+			err = errors.Join(err, failure)
+		}
+	}
+	return err
+}
+
+// clone creates an original again. Compose starts it as it is, with its host name, unless the project has changed.
+func (h *Host) clone(ctx context.Context, c container.InspectResponse, r *record) error {
+	kept, host := map[string]string{}, *c.HostConfig
+	for _, m := range c.Mounts {
+		if name := r.Renamed[m.Name]; name != "" {
+			kept[m.Destination] = name
+		}
+	}
+	for i := range host.VolumesFrom {
+		for _, o := range r.Originals { // their IDs are gone
+			host.VolumesFrom[i] = strings.Replace(host.VolumesFrom[i], o.ID, o.Name[1:], 1)
+		}
+	}
+	maps.Copy(kept, r.Reserved[c.Name[1:]].Mounts)
+	host.Mounts = append(slices.DeleteFunc(slices.Clone(host.Mounts), func(m mount.Mount) bool { return kept[path.Clean(m.Target)] != "" }), h.mountsOf(ctx, kept)...)
+	host.Binds = slices.DeleteFunc(slices.Clone(host.Binds), func(bind string) bool { return kept[path.Clean(strings.Split(bind+":", ":")[1])] != "" })
+	created, err := h.Engine.API().ContainerCreate(ctx, client.ContainerCreateOptions{Name: c.Name[1:], Config: c.Config, HostConfig: &host})
+	switch {
+	case errdefs.IsConflict(err): // an earlier attempt has created it
+		return nil
+	case errdefs.IsNotFound(err), errdefs.IsInvalidArgument(err): // its image or a path is gone, so Compose has to replace it anyway
+		heir := describe(c)
+		heir.Mounts = kept
+		return h.bequeath(ctx, c.Config.Labels[label.ComposeProject], heir)
+	case err != nil:
+		return err
+	}
+	return h.reconnect(ctx, created.ID, c)
+}
+
+// bequeath creates a container that Compose replaces, unless there is one with its name. Its successor inherits its volumes.
+func (h *Host) bequeath(ctx context.Context, name string, c project.Container) error {
+	mounts := h.mountsOf(ctx, c.Mounts)
+	if len(mounts) == 0 && c.Hostname == "" {
+		return nil
+	}
+	err := h.createEmpty(ctx, c.Name, c.Hostname, map[string]string{
+		label.ComposeProject: name, label.ComposeService: c.Service, label.ComposeNumber: strconv.Itoa(c.Slot), label.ComposeOneOff: "False", label.ComposeHash: moved,
+	}, mounts)
+	if errdefs.IsConflict(err) {
+		return nil
+	}
+	return err
+}
+
+// mountsOf returns the mounts of those volumes that exist. names has them by target.
+func (h *Host) mountsOf(ctx context.Context, names map[string]string) (mounts []mount.Mount) {
+	for target, name := range names {
+		if _, err := h.Storage.InspectVolume(ctx, name); !errdefs.IsNotFound(err) {
+			mounts = append(mounts, mount.Mount{Type: mount.TypeVolume, Source: name, Target: target})
+		}
+	}
+	return mounts
+}

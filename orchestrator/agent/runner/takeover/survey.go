@@ -1,0 +1,111 @@
+package takeover
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/overlay/attach/netopt"
+)
+
+func ofProject(name string) client.Filters {
+	return client.Filters{}.Add("label", label.ComposeProject+"="+name)
+}
+
+// containers returns Compose's containers of a project, in the order in which it has started them.
+func (h *Host) containers(ctx context.Context, name string) (all []container.InspectResponse, _ error) {
+	list, err := h.Engine.Containers(ctx, ofProject(name).Add("label", label.ComposeOneOff))
+	for _, c := range list {
+		found, err := h.Engine.API().ContainerInspect(ctx, c.ID, client.ContainerInspectOptions{})
+		if unlessGone(err) != nil {
+			return nil, err
+		}
+		if err == nil && c.Labels[netopt.Task] == "" {
+			all = append(all, found.Container)
+		}
+	}
+	slices.SortFunc(all, func(a, b container.InspectResponse) int { return strings.Compare(a.State.StartedAt, b.State.StartedAt) })
+	return all, err
+}
+
+func describe(c container.InspectResponse) project.Container {
+	labels := c.Config.Labels
+	d := project.Container{
+		Name: c.Name[1:], Service: labels[label.ComposeService], Hostname: c.Config.Hostname, Directory: labels[label.ComposeProject+".working_dir"],
+		Running: c.State.Running, OneOff: labels[label.ComposeOneOff] != "False", Tag: c.Config.Image, Image: c.Image, Mounts: map[string]string{},
+	}
+	d.Unhealthy = c.State.Health != nil && c.State.Health.Status == container.Unhealthy
+	d.Slot, _ = strconv.Atoi(labels[label.ComposeNumber]) // one-off commands have none
+	for _, m := range c.Mounts {
+		if m.RW && (m.Type == mount.TypeVolume || m.Type == mount.TypeBind) {
+			d.Mounts[path.Clean(m.Destination)] = cmp.Or(m.Name, m.Source)
+		}
+	}
+	return d
+}
+
+// Survey implements project.CallSurvey.
+func (h *Host) Survey(ctx context.Context, req project.SurveyRequest) (project.Survey, error) {
+	s := project.Survey{Machine: project.ThisMachine(), Taken: slices.Contains(h.taken(), req.Project), Inodes: map[string]uint64{}, Networks: map[string]project.Network{}}
+	for _, p := range req.Paths {
+		if stat := new(syscall.Stat_t); syscall.Stat(p, stat) == nil && storage.HasData(p) {
+			s.Inodes[p] = stat.Ino
+		}
+	}
+	own, err := h.containers(ctx, req.Project)
+	for _, c := range own {
+		if d := describe(c); d.Running || !d.OneOff {
+			s.Containers = append(s.Containers, d)
+		}
+	}
+	named, volumesErr := h.Engine.API().VolumeList(ctx, client.VolumeListOptions{Filters: ofProject(req.Project)})
+	networks, networksErr := h.Engine.API().NetworkList(ctx, client.NetworkListOptions{Filters: client.Filters{}.Add("type", "custom").Add("scope", "local")})
+	all, allErr := h.Engine.Containers(ctx, nil)
+	s.Ran = len(own)+len(named.Items) > 0
+	for _, n := range networks.Items {
+		guest := func(c container.Summary) bool {
+			return c.Labels[label.ComposeProject] != req.Project && c.NetworkSettings != nil && c.NetworkSettings.Networks[n.Name] != nil
+		}
+		if ours := n.Labels[label.ComposeProject] == req.Project; n.Labels[netopt.Network] == "" {
+			s.Networks[n.Name], s.Ran = project.Network{Shared: !ours || slices.ContainsFunc(all, guest), Internal: n.Internal}, s.Ran || ours
+		}
+	}
+	return s, errors.Join(err, volumesErr, networksErr, allErr)
+}
+
+// Image implements project.CallImage.
+func (h *Host) Image(ctx context.Context, req project.ImageRequest) (project.Image, error) {
+	var raw bytes.Buffer
+	inspect := func(name string) (string, error) {
+		found, err := h.Engine.API().ImageInspect(ctx, name, client.ImageInspectWithRawResponse(&raw))
+		return found.ID, engine.Classify(err)
+	}
+	_, err := inspect(req.Ref)
+	if _, id, pinned := strings.Cut(req.Ref, "@"); errdefs.IsNotFound(err) && pinned {
+		_, err = inspect(id) // an image without a registry
+	}
+	if errdefs.IsNotFound(err) && req.Pull {
+		_, err = h.Puller.WithImage(ctx, req.Ref, agent.Task{Assignment: protocol.Assignment{RegistryAuth: req.Auth}}, inspect)
+	}
+	var image struct{ Config container.Config }
+	err = cmp.Or(err, json.Unmarshal(raw.Bytes(), &image))
+	return project.ImageOf(req.Ref, &image.Config), err
+}

@@ -1,0 +1,56 @@
+package dispatcher
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"testing"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+)
+
+func TestCheckMachine(t *testing.T) {
+	w := newTestCluster(t)
+	home, other := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
+	var current swarm.NodeDescription
+	current.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.Compose)}
+	w.Change(func(tx *store.Tx) {
+		for _, state := range []swarm.NodeState{swarm.NodeStateReady, swarm.NodeStateDown} {
+			tx.Create(&store.Node{DataAddr: home, Node: swarm.Node{ID: string(state), Description: current, Status: swarm.NodeStatus{State: state}}})
+		}
+	})
+	same := protocol.SessionRequest{Description: current, DataAddr: home}
+	moved := protocol.SessionRequest{Description: current, DataAddr: other, Moved: true}
+	booted := moved
+	booted.Resumed = true
+	for name, c := range map[string]struct {
+		node     string
+		req      protocol.SessionRequest
+		from     netip.Addr
+		responds bool
+		want     error
+	}{
+		"the same machine":            {"ready", same, home, true, nil},
+		"a new lease":                 {"ready", moved, other, false, nil},
+		"a clone":                     {"ready", booted, other, true, rpc.ErrClone},
+		"a clone behind NAT":          {"ready", same, other, true, rpc.ErrClone},
+		"while the original restarts": {"ready", booted, other, false, errdefs.ErrUnavailable},
+		"after the lease":             {"down", booted, other, false, nil},
+		"from before an upgrade":      {"down", protocol.SessionRequest{DataAddr: other}, other, false, rpc.ErrClone},
+	} {
+		cfg := Config{
+			Responds:    func(context.Context, string) bool { return c.responds },
+			ReportClone: func(context.Context, string, netip.Addr) error { return nil },
+		}
+		cfg.Store = w.Store
+		if err := New(cfg).checkMachine(t.Context(), c.node, c.req, c.from); !errors.Is(err, c.want) {
+			t.Errorf("%s: %v, want %v", name, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,26 @@
+package label
+
+import (
+	"fmt"
+
+	"github.com/docker/go-units"
+)
+
+// DefaultLogLimit is the LogLimit of a new cluster. Clusters of earlier versions lack the label, and have no limit.
+const DefaultLogLimit = "500m"
+
+// LogBytes parses a value of LogLimit. It returns zero if that is no limit.
+func LogBytes(value string) int64 {
+	size, err := units.FromHumanSize(value)
+	if err != nil || size < units.MB {
+		return 0
+	}
+	return size
+}
+
+func checkLogLimit(key, value string) error {
+	if value != "off" && LogBytes(value) == 0 {
+		return fmt.Errorf("label %s: invalid value %q, must be off or a size of at least 1m, such as %s", key, value, DefaultLogLimit)
+	}
+	return nil
+}

@@ -1,0 +1,61 @@
+// Package stopped reads and writes the labels of "compose stop" and "compose restart".
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// A stopped service has no replicas, and label.Stopped with the value REPLICAS or REPLICAS,SECONDS. The first is the number to return to.
+// The second replaces the grace period of its tasks.
+package stopped
+
+import (
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// Is reports whether a service is stopped. Scaling it up by hand ends that.
+func Is(s *swarm.ServiceSpec) bool {
+	r := s.Mode.Replicated
+	return s.Labels[label.Stopped] != "" && r != nil && r.Replicas != nil && *r.Replicas == 0
+}
+
+// Set stops a service that has replicas and labels. seconds may be nil.
+func Set(s *swarm.ServiceSpec, seconds *int) {
+	if s.Labels[label.Stopped] = fmt.Sprint(*s.Mode.Replicated.Replicas); seconds != nil {
+		s.Labels[label.Stopped] += fmt.Sprint(",", *seconds)
+	}
+	s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64)}
+}
+
+// Clear gives a stopped service its replicas back.
+func Clear(s *swarm.ServiceSpec) {
+	text, _, _ := strings.Cut(s.Labels[label.Stopped], ",")
+	if n, _ := strconv.ParseUint(text, 10, 32); Is(s) { // an invalid number counts as one
+		s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(max(n, 1))}
+	}
+	delete(s.Labels, label.Stopped)
+}
+
+// Grace returns the seconds that the tasks have to stop, or nil if their own setting applies.
+func Grace(labels map[string]string) *int {
+	_, text, _ := strings.Cut(labels[label.Stopped], ",")
+	if n, err := strconv.ParseUint(text, 10, 31); err == nil {
+		return new(int(n))
+	}
+	return nil
+}
+
+// CopyLabels returns a copy of labels in which label.Stopped and label.Restarted are as in from, which may be nil.
+func CopyLabels(labels, from map[string]string) map[string]string {
+	labels = maps.Clone(labels)
+	for _, key := range []string{label.Stopped, label.Restarted} {
+		if delete(labels, key); labels != nil && from[key] != "" {
+			labels[key] = from[key]
+		}
+	}
+	return labels
+}

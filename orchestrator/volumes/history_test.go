@@ -1,0 +1,121 @@
+package volumes
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
+)
+
+// historyRig has the only manager n1, which has just started, and the worker n2. The volume on n1 was last written a day ago.
+type historyRig struct {
+	*identityRig
+	past *history
+}
+
+func hoursAgo(n time.Duration) time.Time { return time.Now().Add(-n * time.Hour).UTC() }
+
+func stamped(m mark.Mark, at time.Time) protocol.VolumeReport {
+	return protocol.VolumeReport{Marked: true, Stamped: true, Volumes: []protocol.Volume{{Name: "data", Mark: m, Written: at}}}
+}
+
+func newHistoryRig(t *testing.T) historyRig {
+	r := historyRig{newIdentityRig(t), newHistory(func(time.Time) {})}
+	r.join("n2")
+	r.do(func(tx *store.Tx) {
+		n := *tx.Node("n1")
+		n.Spec.Role = swarm.NodeRoleManager
+		tx.Update(&n)
+	})
+	if !r.tell("n1", stamped("A", hoursAgo(24))).Undecided {
+		t.Fatal("the manager uses its volume before the worker has reported")
+	}
+	return r
+}
+
+func (r historyRig) tell(node string, report protocol.VolumeReport) protocol.VolumeReply {
+	done := false
+	r.do(func(tx *store.Tx) { done = r.past.compare(tx, node, report) })
+	reply := r.send(node, report)
+	reply.Undecided = !done
+	r.store.View(func(v *store.View) { r.past.answer(v, node, report, &reply) })
+	return reply
+}
+
+func TestDiskReturnsToSnapshot(t *testing.T) {
+	r := newHistoryRig(t)
+	older := stamped("A", hoursAgo(48))
+	reply := r.tell("n1", older)
+	if !slices.Contains(reply.Outdated, "data") || !reply.Again {
+		t.Fatalf("reply %+v, want the node to hold the task and report again", reply)
+	}
+	r.expect("after a report that may be late", "n1 A first")
+	older.Seen = reply.Stamp
+	r.tell("n1", older)
+	r.expect("after its confirmation", "n1 A first waits")
+	r.report("n1", "A")
+	r.expect("after a downgrade", "n1 A first waits")
+	r.tell("n1", stamped("A", hoursAgo(24)))
+	r.expect("with the newer disk", "n1 A first")
+	r.tell("n1", older)
+	r.do(func(tx *store.Tx) { Release(tx, tx.Volume("data", "n1")) })
+	r.tell("n1", older)
+	r.tell("n1", older)
+	r.expect("after a release", "n1 A")
+}
+
+func TestOlderDiskJoinsAgain(t *testing.T) {
+	r := newHistoryRig(t)
+	older := stamped("A", hoursAgo(48))
+	r.tell("n2", older)
+	r.do(func(tx *store.Tx) { tx.Remove(tx.Node("n1")) })
+	r.do(func(tx *store.Tx) { forgetRemoved(tx, map[string]bool{"n1": true}) })
+	r.tell("n2", older)
+	r.expect("after the join", "n2 A first waits")
+}
+
+func TestManagerReturnsToSnapshot(t *testing.T) {
+	for name, c := range map[string]struct {
+		report    protocol.VolumeReport
+		witnessed time.Time
+		advice    string
+	}{
+		"moved since":         {report: stamped(mark.OfInstall(hoursAgo(2)), time.Time{}), advice: "export --node n2 data"},
+		"started afresh":      {report: stamped("B", hoursAgo(2)), advice: "export --node n2 data"},
+		"written since":       {witnessed: hoursAgo(2), advice: "OLDER data"},
+		"only an older copy":  {report: stamped("B", hoursAgo(48))},
+		"only an older stamp": {witnessed: hoursAgo(48)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newHistoryRig(t)
+			own := stamped("A", time.Now()) // the worker is late, so the task has started
+			r.tell("n1", own)
+			r.store.View(func(v *store.View) {
+				c.report.Witnessed = map[string]time.Time{dataID(v.Volume("data", "n1")): c.witnessed}
+			})
+			r.tell("n2", c.report)
+			if r.tell("n1", own).Undecided {
+				t.Error("the manager waits although all nodes have reported")
+			}
+			r.store.View(func(v *store.View) {
+				if got := Problems(v); (len(got) == 0) != (c.advice == "") || len(got) > 0 && !strings.Contains(got[0].Advice, c.advice) {
+					t.Errorf("problems %+v, want the advice %q", got, c.advice)
+				}
+			})
+		})
+	}
+}
+
+func TestPruneSparesWhatManagersForgot(t *testing.T) {
+	report := stamped("B", hoursAgo(2))
+	report.Volumes[0].Name = "new"
+	if got := newHistoryRig(t).tell("n2", report).Protected; !slices.Equal(got, []string{"new"}) {
+		t.Errorf("protected: %v, want the volume of the forgotten service", got)
+	}
+}
