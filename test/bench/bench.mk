@@ -67,7 +67,7 @@ build/bench/rsync.tar: test/bench/rsync-image.sh test/images.sh test/unpack.sh |
 # The HTTP proxy beside Traefik, Caddy, nginx and HAProxy.
 bench-http: setup build ## the HTTP proxy against others
 	@test/bench/http/setup.sh
-	go run ./test/bench/http $(ARGS)
+	go run ./test/bench/http $(if $(BASE),-base "$(shell PATH="$(PATH)" test/build-revision.sh '$(BASE)')/meshd-http") $(ARGS)
 
 bench-dns: setup build ## the resolver against others
 	@test/bench/dns/setup.sh
@@ -77,5 +77,6 @@ bench-dns: setup build ## the resolver against others
 bench-scale: go-is-there ## a thousand simulated nodes
 	go run ./test/scale $(ARGS)
 
-bench-compose: tools ## compose up against stack deploy
+bench-compose: tools ## meshctl compose against Docker Compose and stack deploy
+	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/compose -run '^$$' -bench Serving -benchtime $(ROUNDS)x
 	@test/docs/lab.sh -- "$(CURDIR)/test/compose/bench.sh"

@@ -3,15 +3,15 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"os"
-	"os/exec"
 	"strings"
 	"syscall"
 
 	"github.com/meshd/meshd/meshd/web"
+	nftcalls "github.com/meshd/meshd/overlay/nft/calls"
 )
 
 const (
@@ -37,12 +37,14 @@ func isolate() error {
 }
 
 // redirectCalls sends connections for vip to meshd's proxy, as meshd does in a container.
-func redirectCalls(ctx context.Context) error {
-	rules := fmt.Sprintf("table ip bench { chain calls { type nat hook output priority -100; ip daddr %s meta l4proto tcp redirect to :%d; }; }", vip, web.CallPort)
-	if out, err := exec.CommandContext(ctx, "nft", rules).CombinedOutput(); err != nil {
-		return fmt.Errorf("nft: %w\n%s", err, out)
+func redirectCalls(backend string) error {
+	ns, err := os.Open("/proc/self/ns/net")
+	if err != nil {
+		return err
 	}
-	return nil
+	defer ns.Close()
+	called := netip.AddrPortFrom(netip.MustParseAddr(vip), netip.MustParseAddrPort(backend).Port())
+	return nftcalls.Redirect(ns, []netip.AddrPort{called}, web.CallPort)
 }
 
 // echo answers with the frames of a gRPC server: headers without a length, the message, and trailers that were not announced.

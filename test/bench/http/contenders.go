@@ -39,8 +39,8 @@ type contender struct {
 
 // programs says where the proxies are, and which of them are compared with meshd's.
 type programs struct {
-	meshd, tools string
-	rivals       *regexp.Regexp
+	meshd, base, tools string
+	rivals             *regexp.Regexp
 }
 
 // start starts all installed proxies. meshd's proxy comes first.
@@ -54,7 +54,7 @@ func start(ctx context.Context, dir string, p programs, backend string) ([]*cont
 	var all []*contender
 	next := 18000
 	add := func(name, program, config string, env []string, args ...string) error {
-		if name != "meshd" && !p.rivals.MatchString(name) {
+		if name == "base" && program == "" || name != "meshd" && name != "base" && !p.rivals.MatchString(name) {
 			return nil
 		}
 		if _, err := os.Stat(program); err != nil {
@@ -82,8 +82,8 @@ func start(ctx context.Context, dir string, p programs, backend string) ([]*cont
 			return err
 		}
 		all = append(all, c)
-		if name == "meshd" {
-			if err := c.serve(ctx, filepath.Join(dir, "meshd.sock"), cert, port); err != nil {
+		if name == "meshd" || name == "base" {
+			if err := c.serve(ctx, filepath.Join(dir, name+".sock"), cert, port); err != nil {
 				return fmt.Errorf("%w\n%s", err, out.String())
 			}
 		}
@@ -95,6 +95,7 @@ func start(ctx context.Context, dir string, p programs, backend string) ([]*cont
 	libraries := []string{"LD_LIBRARY_PATH=" + filepath.Join(tools, "debian/usr/lib/x86_64-linux-gnu")}
 	return all, errors.Join(
 		add("meshd", meshd, "", nil, "--socket", "DIR/meshd.sock", "--storage", "DIR"),
+		add("base", p.base, "", nil, "--socket", "DIR/base.sock", "--storage", "DIR"),
 		add("Traefik", filepath.Join(tools, "conda/bin/traefik"), traefikConfig, nil, "--providers.file.filename=FILE", "--entrypoints.h2c.address=127.0.0.1:H2C",
 			"--entrypoints.web.address=127.0.0.1:HTTP", "--entrypoints.secure.address=127.0.0.1:HTTPS", "--log.level=ERROR", "--global.checknewversion=false", "--global.sendanonymoususage=false"),
 		add("Caddy", filepath.Join(tools, "caddy"), caddyConfig, []string{"XDG_DATA_HOME=" + dir, "XDG_CONFIG_HOME=" + dir}, "run", "--adapter", "caddyfile", "--config", "FILE"),
@@ -183,9 +184,13 @@ func (c *contender) serve(ctx context.Context, socket, cert, port string) error 
 	}
 	backend := netip.MustParseAddrPort("127.0.0.1:" + port)
 	called := netip.AddrPortFrom(netip.MustParseAddr(vip), backend.Port())
-	c.call1, c.call2 = called.String(), called.String()
+	var callers []web.Caller
+	if c.name == "meshd" { // only one proxy can listen in a caller
+		c.call1, c.call2 = called.String(), called.String()
+		callers = []web.Caller{{Task: "2", Service: "2", Name: "client", Namespace: fmt.Sprintf("/proc/%d/ns/net", os.Getpid()), Calls: []netip.AddrPort{called}}}
+	}
 	state, err := json.Marshal(web.State{
-		Callers: []web.Caller{{Task: "2", Service: "2", Name: "client", Namespace: fmt.Sprintf("/proc/%d/ns/net", os.Getpid()), Calls: []netip.AddrPort{called}}},
+		Callers: callers,
 		Callees: []web.Callee{{ID: "1", Name: "app", VIP: called.Addr(), Protocols: map[uint16]string{called.Port(): "http"}, Tasks: []web.CalledTask{{
 			Task: web.Task{ID: "1", Name: "app.1", Weight: 1}, Addr: backend.Addr(),
 		}}}},

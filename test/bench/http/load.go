@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"regexp"
 	"strconv"
@@ -18,6 +20,20 @@ func wrk(ctx context.Context, seconds int, args ...string) (float64, error) {
 		return 0, fmt.Errorf("wrk: %s", bad)
 	}
 	return number(out, err, `(\d+) requests in`)
+}
+
+// post is like wrk, with a body of 200 bytes.
+func post(ctx context.Context, seconds int, args ...string) (float64, error) {
+	script, err := os.CreateTemp("", "bench-post-")
+	if err != nil {
+		return 0, err
+	}
+	defer os.Remove(script.Name())
+	_, err = script.WriteString(`wrk.method, wrk.body = "POST", string.rep("x", 200)`)
+	if err := errors.Join(err, script.Close()); err != nil {
+		return 0, err
+	}
+	return wrk(ctx, seconds, append([]string{"-s", script.Name()}, args...)...)
 }
 
 // h2load returns the number of completed HTTP/2 requests.

@@ -34,6 +34,7 @@ func run(ctx context.Context) error {
 	rounds := flag.Int("rounds", 5, "number of measurements per figure")
 	seconds := flag.Int("seconds", 3, "duration of each measurement")
 	meshd := flag.String("meshd-http", "bin/meshd-http", "path of the proxy to measure")
+	base := flag.String("base", "", "path of another build of it to compare with, except in calls")
 	tools := flag.String("tools", "build/bench", "directory of the other proxies")
 	only := flag.String("run", "", "measure only figures whose names match this `pattern`")
 	rivals := flag.String("rivals", "", "compare only with proxies whose names match this `pattern`")
@@ -58,13 +59,13 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := redirectCalls(ctx); err != nil {
+	if err := redirectCalls(backend); err != nil {
 		return err
 	}
 	if _, _, err := loginproxy.OwnCertificate(filepath.Join(dir, "cert.pem")); err != nil {
 		return err
 	}
-	all, err := start(ctx, dir, programs{*meshd, *tools, compared}, backend)
+	all, err := start(ctx, dir, programs{*meshd, *base, *tools, compared}, backend)
 	defer func() {
 		for _, c := range all {
 			c.stop()
@@ -114,11 +115,20 @@ func figures() []figure {
 		{"new connections with TLS", func(ctx context.Context, c *contender, s int) (float64, error) {
 			return wrk(ctx, s, "-H", "Connection: close", "https://"+c.https+"/")
 		}},
+		{"POSTs, kept connections", func(ctx context.Context, c *contender, s int) (float64, error) {
+			return post(ctx, s, "http://"+c.http+"/")
+		}},
+		{"POSTs, new connections", func(ctx context.Context, c *contender, s int) (float64, error) {
+			return post(ctx, s, "-H", "Connection: close", "http://"+c.http+"/")
+		}},
 		{"answers of 1 MB", func(ctx context.Context, c *contender, s int) (float64, error) {
 			return wrk(ctx, s, "http://"+c.http+"/large")
 		}},
 		{calls + "HTTP/1", func(ctx context.Context, c *contender, s int) (float64, error) {
 			return wrk(ctx, s, "http://"+c.call1+"/")
+		}},
+		{calls + "POSTs", func(ctx context.Context, c *contender, s int) (float64, error) {
+			return post(ctx, s, "http://"+c.call1+"/")
 		}},
 		{calls + "HTTP/2", func(ctx context.Context, c *contender, s int) (float64, error) {
 			return h2load(ctx, s, "http://"+c.call2+"/")
