@@ -50,8 +50,12 @@ step_simulations() {
 # databases through 200 faults, transfers through power cuts, and 60 mistakes of an operator
 step_drills() {
 	test/setup.sh disks
-	tests ./test/apps -v -skip Blackout -apps.faults=200 -apps.every-cut -apps.steps=60
+	tests ./test/apps -v -skip 'Blackout|Machines|Troubles|Results' -apps.faults=200 -apps.every-cut -apps.steps=60
 }
+# a database keeps one writer and its data while machines are cloned, rolled back and renumbered 100 times
+step_machines() { tests ./test/apps -v -parallel 2 -run Machines; }
+# problems tell of 60 random troubles, and all agree on the results of random deploys
+step_troubles() { tests ./test/apps -v -parallel 7 -run 'Troubles|Results'; }
 # a whole cluster loses power, and its disks lose what was not synced
 step_blackout() {
 	test/setup.sh disks
@@ -61,6 +65,7 @@ step_blackout() {
 step_disks() {
 	test/setup.sh disks
 	tests ./orchestrator/volumes/disk -disk.loop
+	e2e FullDisk -e2e.full-disk
 	tests ./orchestrator/volumes/mirror -run TestRandomChanges -mirror.seeds 50
 	tests ./orchestrator/transport/bulk -run TestSlowLink -v -link.mbit=10 -link.flows=4
 }
@@ -70,6 +75,8 @@ step_problems() { e2e 'Troubles|Routine' -parallel 2 -e2e.troubles -e2e.routine=
 step_sleep() { e2e SleepDrill -e2e.sleeps="${ROUNDS:-100}"; }
 # half an hour of random changes loses no request
 step_churn() { tests ./test/churn -churn.time=10m -churn.seeds=3; }
+# nothing keeps growing in two hours of deploys, jobs, wakes and backups
+step_soak() { e2e Soak -e2e.soak; }
 # all pairs of calls without a pause, and 50 updates behind the HTTP proxy and under gRPC calls
 step_updates() { MESHD_TEST_ROUNDS=${ROUNDS:-40} e2e 'Sequences|HTTP|Requests' -e2e.updates=50 -e2e.scaledowns=20; }
 # builds and pulls while registries stall and nodes lose power
@@ -93,16 +100,19 @@ step_messages() {
 	conda mailpit build/mailpit
 	tests ./meshd/notify/send
 }
-# people log in at a real OpenID Connect issuer
+# people log in at Glewlwyd, and at imitations of all issuers in the manual
 step_sso() {
 	need build/glewlwyd/usr/bin/glewlwyd
 	tests ./meshd/access/sso -run TestGlewlwyd -glewlwyd "$PWD/build/glewlwyd"
+	tests ./test/issuers
 }
 # the HTTP proxy passes each case of h2spec that Go's own server passes
 step_h2spec() {
 	need build/h2spec/h2spec
 	tests ./meshd/web/proxy -run TestH2spec -h2spec "$PWD/build/h2spec/h2spec"
 }
+# both ends of 100,000 random exchanges see the same with and without the HTTP proxy
+step_exchanges() { tests ./test/proxy; }
 # labels mean the same as in a real Traefik (or TRAEFIK), and HTTPS moves from it without a lost request
 step_traefik() {
 	TRAEFIK=${TRAEFIK:-$(conda traefik build/bench/conda)}
@@ -114,6 +124,11 @@ step_traefik() {
 step_compose() {
 	COMPOSE=${COMPOSE:-$(conda docker-compose build/compose)}
 	test/compose/compare.sh "$COMPOSE"
+}
+# 100 random projects behave as under Docker Compose, and real applications move from it and back
+step_projects() {
+	need compose-images
+	tests ./test/compose -v
 }
 # a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker
 step_migration() {

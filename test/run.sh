@@ -11,12 +11,12 @@ script=test/run.sh results=build/test
 # light lists the packages whose tests can run at a low priority: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
 light() {
 	go list ./meshd ./certs/... ./cmd/... ./meshd/{access,api,backup,dashboard,observe,plan,problems,host/setup,web}/... ./orchestrator/... ./test/{arch,bench,compat,docs,forward,vulncheck}/... |
-		grep -vE '/(meshctl/lab|api/(networks|system)|backup/reconnect|web/proxy|orchestrator/(admission|consensus|agent/runner(/netns)?|transport/[a-z]+))$'
+		grep -vE '/(meshctl/lab|api/(networks|system)|web/proxy|orchestrator/(admission|consensus|agent/runner(/netns)?|transport/[a-z]+))$'
 }
 
 # heavy lists the others. Those with the longest tests come first, so that none of them runs alone at the end.
 heavy() {
-	without_labs ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,agent/runner} ./meshd/membership ./overlay/gossip ./orchestrator/transport/rpc ./meshd/web/proxy ./test/scale ./... |
+	without_labs ./test/{dataplane,proxy} ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,agent/runner} ./meshd/membership ./overlay/gossip ./orchestrator/transport/rpc ./meshd/web/proxy ./test/scale ./... |
 		grep -vxFf <(light)
 }
 
@@ -26,12 +26,14 @@ step_e2e() { tests -parallel 3 ./test/e2e/...; }
 step_dashboard() { tests ./test/dashboard; }
 # the quick guides of the manual, or those in PAGES
 step_guides() {
-	test/docs/lab.sh ${PAGES:-compose source stacks volumes databases volume-backups jobs order http http-access traefik publishing multicast policy data-path api access backups upgrades lab}
+	test/docs/lab.sh ${PAGES:-compose compose-commands source stacks volumes databases volume-backups jobs order http http-access traefik publishing multicast policy data-path api access backups upgrades lab}
 }
 # the package on Debian machines, in a short form of the tutorial
 step_install() { test/hosts/tutorial.sh; }
 # real databases lose no write in faults
 step_drills() { tests -parallel 3 ./test/apps; }
+# projects behave as under Docker Compose, and move from it with their data
+step_compose() { tests ./test/compose; }
 # updates and moves from Docker Swarm lose no call
 step_churn() { tests -p 1 ./test/churn ./test/migration; }
 # packages that need the kernel or real time
@@ -68,7 +70,7 @@ lane() {
 run_all() {
 	local first
 	lane 10 ui units ${1:+lint portable}
-	lane 0 e2e dashboard
+	lane 0 e2e dashboard compose
 	first=$!
 	lane 0 guides drills install
 	wait $first $!

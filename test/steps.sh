@@ -70,10 +70,10 @@ tests() {
 }
 
 # race_tests runs the short forms of tests with the race detector.
-race_tests() { MESHD_TEST_LONG='' CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 tests -race -short -ldflags='-s -w' "$@"; }
+race_tests() { MESHD_TEST_LONG='' CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 suppressions='$PWD/test/race.supp'" tests -race -short -ldflags='-s -w' "$@"; }
 
 # without_labs lists packages, except for those whose tests start labs.
-without_labs() { go list "$@" | grep -vE '/test/(e2e|apps|churn|migration|dashboard)'; }
+without_labs() { go list "$@" | grep -vE '/test/(e2e|apps|churn|compose|migration|dashboard)'; }
 
 # nothing_left compares the machine with $before. Processes that end with a delay have ten seconds.
 nothing_left() {

@@ -1,8 +1,9 @@
 # The programs and images that tests need. None is installed on the machine, and none is a dependency of this module.
 
-.PHONY: tools engine bin/vm
+.PHONY: tools engine compose-images bin/vm
 TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar apps/databases.tar apps/sql.tar manual/registry manual/internet \
-	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble ntfy/usr/bin/ntfy)
+	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble ntfy/usr/bin/ntfy \
+	proxy/usr/bin/node issuers/node_modules projects/docker-compose projects/store-1.tar projects/store-2.tar)
 
 tools: setup build voting-images guestbook-images $(TOOLS) ## all that go test needs: engines, images, servers and a browser
 	@test/setup.sh browser
@@ -27,6 +28,18 @@ build/apps/sql.tar: test/apps/images.sh test/apps/sql.sh test/apps/witness.sh te
 	@echo "making an image of MariaDB and SQLite, $@"
 	@test/apps/images.sh sql $@
 
+# Docker Compose, the reference of test/compose. Debian has its version 2 since Debian 13.
+build/projects/docker-compose: test/unpack.sh
+	@echo "unpacking Docker Compose below build/projects"
+	@test/suite.sh trixie test/unpack.sh $@.root docker-compose
+	@install $@.root/usr/libexec/docker/cli-plugins/docker-compose $@ && rm -r $@.root
+
+compose-images: $(patsubst %,build/projects/%-1.tar,postgres mariadb redis rabbitmq wordpress) ## real servers for the long tests of test/compose
+
+build/projects/%.tar: $(wildcard test/compose/images/*) test/images.sh test/unpack.sh | go-is-there
+	@echo "making the image $@"
+	@test/compose/images/make.sh $@
+
 # Debian's docker-registry for the tests, unpacked only: the package would run it as a service of this machine.
 build/registry/usr/bin/docker-registry: test/unpack.sh
 	@echo "unpacking docker-registry below build/registry"
@@ -44,6 +57,21 @@ build/prometheus/usr/bin/prometheus: test/unpack.sh
 build/ntfy/usr/bin/ntfy: test/unpack.sh
 	@echo "unpacking ntfy below build/ntfy"
 	@test/suite.sh trixie test/unpack.sh build/ntfy ntfy
+	@touch $@
+
+# The servers and clients with which test/proxy compares the HTTP proxy with a direct connection.
+build/proxy/usr/bin/node: test/proxy/programs.sh test/proxy/testdata/package-lock.json test/unpack.sh
+	@echo "unpacking servers and clients of HTTP and gRPC below build/proxy"
+	@test/setup.sh browser # for npm
+	@test/suite.sh bookworm test/proxy/programs.sh build/proxy
+	@touch $@
+
+# oidc-provider, with which test/issuers imitates other issuers. Its version 9 needs Node.js 22.
+build/issuers/node_modules: test/issuers/testdata/package-lock.json
+	@echo "installing oidc-provider below build/issuers"
+	@test/setup.sh browser # for npm
+	@install -D -m 644 -t $(@D) $< $(<D)/package.json
+	@npm ci --prefix $(@D) --ignore-scripts --no-audit --no-fund --silent
 	@touch $@
 
 # An OpenID Connect issuer, with all its libraries.

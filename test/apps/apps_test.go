@@ -23,6 +23,7 @@ func TestMain(m *testing.M) {
 	if code, ran := lab.Reexec(); ran {
 		os.Exit(code)
 	}
+	flag.DurationVar(&patience, "apps.patience", patience, "timeout of each wait")
 	os.Exit(m.Run())
 }
 

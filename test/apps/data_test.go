@@ -15,14 +15,18 @@ import (
 func (d *drill) acknowledged() map[string][]string {
 	keys := map[string][]string{}
 	for _, stack := range stacks {
-		ledger, err := os.ReadFile(filepath.Join(d.ledgers, stack))
-		if !errors.Is(err, fs.ErrNotExist) {
-			d.must(err)
-		}
-		lines := strings.Split(string(ledger), "\n")
-		keys[stack] = lines[:len(lines)-1] // a client may be writing the last one
+		keys[stack] = d.readLedger(filepath.Join(d.ledgers, stack))
 	}
 	return keys
+}
+
+func (d *drill) readLedger(path string) []string {
+	ledger, err := os.ReadFile(path)
+	if !errors.Is(err, fs.ErrNotExist) {
+		d.must(err)
+	}
+	lines := strings.Split(string(ledger), "\n")
+	return lines[:len(lines)-1] // a client may be writing the last one
 }
 
 // keysPresent returns a check that each member of each database has the given keys. It fails while a replica is catching up.

@@ -22,6 +22,18 @@
 //   - No two containers used a volume at the same time, and no task started on an empty volume unless the operator asked for that.
 //   - The last good backup exists. At the end, it is restored.
 //
+// TestMachines runs PostgreSQL with one and with three managers, and makes the changes in machines_changes_test.go: clones, returns to
+// snapshots, new addresses and the like. It then runs the commands that meshd advises, as they are printed. It checks that:
+//
+//   - The kernel never has processes of two servers, on whichever machines.
+//   - Each machine is a ready node with its role and its present address, its client can write, and no problem is left.
+//   - The database has every acknowledged key. Only a rollback of the machine with the data may lose some, and a problem must say so.
+//
+// TestTroubles knows no expected problems. Clients use every way into an application, while troubles_kinds_test.go breaks one thing. If
+// they fail for a minute, a problem must name their service or what was broken. It must close afterwards, and routine work must open none.
+//
+// TestResults makes random deploys. The command, the history, the dashboard's data and the message must have the same result for each.
+//
 // $MESHD and $MESHCTL select other programs than those in bin.
 //
 // A power cut in a lab ends all processes of a node, but keeps the page cache. Only TestBlackout finds a missing sync: its nodes are on loop

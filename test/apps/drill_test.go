@@ -57,7 +57,8 @@ func newDrill(t *testing.T, services ...service) *drill {
 
 // start starts a lab with the meshd in $MESHD or bin, and removes it at the end of the test.
 func (d *drill) start(o lab.Options, images ...string) {
-	o.Name, d.images, d.nodes = labname.Of("apps-"+strings.ToLower(strings.TrimPrefix(d.t.Name(), "Test"))), images, map[string]node{}
+	purpose := cmp.Or(o.Name, strings.ToLower(strings.TrimPrefix(d.t.Name(), "Test")))
+	o.Name, d.images, d.nodes = labname.Of("apps-"+purpose), images, map[string]node{}
 	d.must(labname.Clear(d.t.Context(), o.Name))
 	d.t.Cleanup(func() {
 		d.resuming.Wait()
@@ -70,10 +71,20 @@ func (d *drill) start(o lab.Options, images ...string) {
 
 // up starts the machines, and loads the images into their engines.
 func (d *drill) up(o lab.Options) {
-	o.Nodes, o.Meshd = len(nodes), cmp.Or(os.Getenv("MESHD"), root+"/bin/meshd")
+	o.Nodes, o.Meshd = len(nodes), cmp.Or(o.Meshd, os.Getenv("MESHD"), root+"/bin/meshd")
 	var err error
 	d.lab, err = lab.Up(d.t.Context(), o)
 	d.must(err)
+	d.connect()
+	for _, image := range d.images {
+		if err := d.lab.Load(d.t.Context(), filepath.Join(root, "build", image)); err != nil {
+			d.t.Fatalf("%v; run make tools", err)
+		}
+	}
+}
+
+// connect makes clients for all machines.
+func (d *drill) connect() {
 	infos, err := d.lab.Ls(d.t.Context())
 	d.must(err)
 	for _, info := range infos {
@@ -83,11 +94,6 @@ func (d *drill) up(o lab.Options) {
 		n.engine, err = d.lab.EngineClient(n.Name)
 		d.must(err)
 		d.nodes[n.Name] = n
-	}
-	for _, image := range d.images {
-		if err := d.lab.Load(d.t.Context(), filepath.Join(root, "build", image)); err != nil {
-			d.t.Fatalf("%v; run make tools", err)
-		}
 	}
 }
 

@@ -115,13 +115,17 @@ func restart(daemon string) func(*rand.Rand) fault {
 	return func(rng *rand.Rand) fault {
 		node, signal := pick(rng, nodes), pick(rng, []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL})
 		return fault{fmt.Sprintf("restart of %s on %s (%v)", daemon, node, signal), func(d *drill) {
-			ctx, cancel := context.WithTimeout(d.t.Context(), patience)
-			defer cancel()
-			d.must(d.lab.Signal(ctx, node, daemon, signal))
-			d.must(d.lab.WaitEnded(ctx, node, daemon))
-			d.must(d.lab.Start(ctx, node))
+			d.restartDaemon(node, daemon, signal)
 		}}
 	}
+}
+
+func (d *drill) restartDaemon(node, daemon string, signal syscall.Signal) {
+	ctx, cancel := context.WithTimeout(d.t.Context(), patience)
+	defer cancel()
+	d.must(d.lab.Signal(ctx, node, daemon, signal))
+	d.must(d.lab.WaitEnded(ctx, node, daemon))
+	d.must(d.lab.Start(ctx, node))
 }
 
 // scale changes which node has the fewest tasks, and so where the scheduler would like to put the next one.

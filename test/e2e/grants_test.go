@@ -188,7 +188,8 @@ func testDefaultLogDriver(t *testing.T, c *cluster) {
 	change(&swarm.Driver{Name: "local", Options: map[string]string{"max-size": "1m"}})
 	c.create("plain", image)
 	c.create("own", "--log-driver", "json-file", "--log-opt", "max-file=2", image)
-	for service, want := range map[string]string{"plain": "{local map[max-size:1m]}", "own": "{json-file map[max-file:2]}", "before": engines} {
+	const limited = "{json-file map[max-file:2 max-size:250000000]}"
+	for service, want := range map[string]string{"plain": "{local map[max-size:1m]}", "own": limited, "before": engines} {
 		if got := logs(service); got != want || strings.HasPrefix(engines, "{local") {
 			t.Errorf("%s logs to %s, want %s", service, got, want)
 		}

@@ -199,7 +199,7 @@ func TestRoutine(t *testing.T) {
 	c := up(t, labname.Of("e2eroutine"), "--nodes", "4", "--managers", "3")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	in := c.subscribe("")
-	c.typed("meshctl volume target set " + backups)
+	c.typed("meshctl volume target set "+backups, "meshctl volume target password")
 	visitors := []*atomic.Int64{c.visit("node1", "shop.example.com"), c.visit("node4", "shop.example.com"), c.visit("node2", "admin.example.com")}
 	do := func(lines ...string) {
 		for _, line := range lines {

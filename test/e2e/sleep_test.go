@@ -35,6 +35,7 @@ func TestSleep(t *testing.T) {
 	for name, run := range map[string]func(*cluster){
 		"outside": wakesFromOutside, "inside": wakesFromInside, "sessions": wakesForSessions, "use": countsOnlyUse,
 		"deploy": deploysAsleep, "postgres": postgresSleeps, "scale": scalesWithLoad,
+		"labels": sleepsWithSomeLabels, "hindrances": explainsHindrances,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -224,7 +225,7 @@ func deploysAsleep(c *cluster) {
 
 func postgresSleeps(c *cluster) {
 	c.mustDocker("node2", "load", "-q", "-i", guestbookBases)
-	c.typed("echo sesame | docker secret create password -", "meshctl volume target set "+c.t.TempDir())
+	c.typed("echo sesame | docker secret create password -", "meshctl volume target set "+c.t.TempDir(), "meshctl volume target password")
 	c.create("db", strings.Fields(`-l mesh.idle=1s -p 5432:5432 --update-monitor 1ms --constraint node.hostname==node2 --secret password
 		-e POSTGRES_PASSWORD_FILE=/run/secrets/password --mount src=data,dst=/var/lib/postgresql postgres:18`)...)
 	psql := func(query, want string) {

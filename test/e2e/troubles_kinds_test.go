@@ -122,7 +122,8 @@ func storageTroubles() []incident {
 	clean := typing("rm -r $DISK/junk")
 	return []incident{{
 		name: "failed backup", reason: "backup_failed", says: "backup.*saved", beforeMessage: syscall.SIGTERM,
-		setup: typing("mkdir $FILES/backups", "meshctl volume target set $FILES/backups", "mv $FILES/backups $FILES/away"),
+		setup: typing("mkdir $FILES/backups", "meshctl volume target set $FILES/backups", "meshctl volume target password",
+			"mv $FILES/backups $FILES/away"),
 		cause: typing(createApp + onWorker + "-l mesh.backup=@daily --mount src=saved,dst=/data " + image + " sample lock /data/lock"),
 		cure:  typing("mv -T $FILES/away $FILES/backups", "meshctl volume backup saved"),
 	}, {

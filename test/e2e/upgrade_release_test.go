@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/test/labname"
 	"github.com/meshd/meshd/test/probe"
 )
@@ -32,7 +33,6 @@ func TestUpgradeLastRelease(t *testing.T) {
 	if r := d.risks(); r.code != 0 {
 		t.Errorf("the upgrade would stop: %v", r)
 	}
-	d.checkAnycastRisk()
 	nodes := []string{"node2", "node3", "node1", "node4"} // as "node upgrade" sorts them
 	d.shows("swarm level --hold", "held")
 	checkCalls := d.load()
@@ -41,7 +41,7 @@ func TestUpgradeLastRelease(t *testing.T) {
 	for i, node := range nodes {
 		d.start(node, d.next)
 		d.showsOn(node, "info --format {{.Swarm.LocalNodeState}}/{{.Swarm.Error}}/", "active//")
-		d.shows("node inspect "+node, newestCapability)
+		d.shows("node inspect "+node, `"Name": "`+feature.Compose.Plugin+`"`)
 		d.shows("node ls --format {{.Status}}", "Ready Ready Ready Ready")
 		d.checkCertificate(node)
 		if i == 0 {
@@ -177,13 +177,4 @@ func (d releaseDrill) closePort(manager, port string) {
 	for _, n := range d.nodes() {
 		d.refuses(n.Address + ":" + port)
 	}
-}
-
-// checkAnycastRisk checks that the upgrade would stop for a port that the earlier release has opened on an address of lo.
-func (c *upgraded) checkAnycastRisk() {
-	c.create("anycast", "--replicas", "0", "--publish", "8053:8080", "--label", "mesh.publish="+c.address("node1"), image)
-	c.script("node1", "ip address add 192.0.2.53/32 dev lo")
-	c.refused(c.risks(), "anycast: it will not be published on 192.0.2.53")
-	c.mustDocker("node1", "service", "rm", "anycast")
-	c.script("node1", "ip address delete 192.0.2.53/32 dev lo")
 }

@@ -85,7 +85,7 @@ func (c *upgraded) storedObjects() (objects []storedObject) {
 func (c *upgraded) checkStored(before []storedObject, changed string) {
 	after := c.storedObjects()
 	for _, o := range before {
-		if o["service.ID"] == changed {
+		if o["service.ID"] == changed || o["problem.ID"] != nil { // a problem ends with its cause, such as the held level
 			continue
 		}
 		lost := o.lostIn(nil)

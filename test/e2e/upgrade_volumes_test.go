@@ -30,6 +30,7 @@ func TestUpgradeVolumes(t *testing.T) {
 	c.up("--nodes", "3", "--managers", "2")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	c.mesh("node1", "volume", "target", "set", target)
+	c.checkAnycastRisk()
 	c.populateVolumes()
 
 	nodes := []string{"node2", "node1", "node3"} // the level rises while the worker has the earlier release
@@ -204,4 +205,13 @@ func (c *upgraded) prune(api *client.Client, err error) {
 	if err := errors.Join(containersErr, volumesErr); err != nil {
 		c.t.Fatal(err)
 	}
+}
+
+// checkAnycastRisk checks that the upgrade would stop for a port that the earlier release has opened on an address of lo.
+func (c *upgraded) checkAnycastRisk() {
+	c.create("anycast", "--replicas", "0", "--publish", "8053:8080", "--label", "mesh.publish="+c.address("node1"), image)
+	c.script("node1", "ip address add 192.0.2.53/32 dev lo")
+	c.refused(c.risks(), "anycast: it will not be published on 192.0.2.53")
+	c.mustDocker("node1", "service", "rm", "anycast")
+	c.script("node1", "ip address delete 192.0.2.53/32 dev lo")
 }

@@ -31,6 +31,13 @@ func testVolumeBackup(c *cluster) {
 	has("backup done", "volume", "operations", "--format", "{{.Action}} {{.Phase}}")
 	has("6B", "volume", "backups", "--format", "{{.Size}}", "saved")
 	has("saved node2 12B", copies...)
+	c.typed(c.advised("only the cluster has the password")...)
+	c.eventually("the password is no problem", func() error {
+		if got := fmt.Sprint(c.openProblems()); strings.Contains(got, "password_unsaved") {
+			return fmt.Errorf("the list has %s", got)
+		}
+		return nil
+	})
 
 	c.refused(c.meshctl("node1", "volume", "restore", "saved"), "--yes")
 	meshctl("volume", "restore", "--yes", "saved")

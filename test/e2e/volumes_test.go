@@ -27,6 +27,7 @@ func TestVolumes(t *testing.T) {
 	c.mustDocker("node1", "node", "update", "--availability", "active", "node2")
 	t.Run("move and drain", func(t *testing.T) { testMovedVolume(c.sub(t)) })
 	t.Run("backup and restore", func(t *testing.T) { testVolumeBackup(c.sub(t)) })
+	t.Run("one database server", func(t *testing.T) { testOneServer(c.sub(t)) })
 	t.Run("changed options", func(t *testing.T) { testChangedVolumeOptions(c.sub(t)) })
 	var plugins sync.WaitGroup // with t.Parallel, the lab would wait for other tests to end
 	defer plugins.Wait()

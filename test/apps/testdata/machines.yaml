@@ -1,0 +1,6 @@
+# Changes examples/postgres, so that the primary's volume is the only copy of the data.
+version: "3.8"
+
+services:
+  replica:
+    deploy: {replicas: 0}

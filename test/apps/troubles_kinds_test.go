@@ -1,0 +1,145 @@
+package apps
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/meshd/meshd/cmd/meshctl/lab"
+)
+
+var shopServices = []string{"web", "api", "db", "files"}
+
+// trouble is a step of TestTroubles. It returns the name of what it has broken, or "" for routine work.
+type trouble struct {
+	name string
+	run  func(*shop) (broken string, repair func())
+}
+
+var troubles = []trouble{
+	{"port: wrong target of", func(s *shop) (string, func()) {
+		return s.set("files", "--publish-rm 8080 --publish-add 8100:80", "--publish-rm 80 --publish-add 8100:8080")
+	}},
+	{"port: another one in", func(s *shop) (string, func()) { return s.set(s.anyService(), "--env-add PORT=8081", "--env-rm PORT") }},
+	{"port: 80 is taken by", func(s *shop) (string, func()) {
+		s.do(createService + "thief -p 80:8080 -e SAMPLE_ERRORS=100 meshd/sample")
+		return "thief", func() { s.do("service rm thief") }
+	}},
+	{"process: all freeze in", func(s *shop) (string, func()) { return s.signal(syscall.SIGSTOP, 2) }},
+	{"process: one freezes in", func(s *shop) (string, func()) { return s.signal(syscall.SIGSTOP, 1) }},
+	{"process: all stop listening in", func(s *shop) (string, func()) { return s.signal(syscall.SIGUSR1, 2) }},
+	{"setting: crashes", func(s *shop) (string, func()) {
+		return s.set(s.anyService(), "--env-add SAMPLE_ERRORS=typo", "--env-rm SAMPLE_ERRORS")
+	}},
+	{"setting: errors in", func(s *shop) (string, func()) { // on other ways, meshd does not see the status
+		return s.set(pick(s.rng, shopServices[:2]), "--env-add SAMPLE_ERRORS="+pick(s.rng, []string{"30", "60", "100"}), "--env-rm SAMPLE_ERRORS")
+	}},
+	{"setting: wrong route of", func(s *shop) (string, func()) {
+		return s.set("web", "--label-add mesh.http.port=80", "--label-add mesh.http.port=8080")
+	}},
+	{"dependency: silent", func(s *shop) (string, func()) {
+		server := pick(s.rng, []string{"provider", "name server"})
+		s.stopped.Store(server, true)
+		return server, s.stopped.Clear
+	}},
+	{"link: no packets of containers from", func(s *shop) (string, func()) {
+		return s.drop(nodes, "udp dport 4789 drop; ip daddr != 198.18.0.0/15") // in the tunnel, and without it
+	}},
+	{"link: loss on", func(s *shop) (string, func()) { return s.drop(nodes[1:], "numgen random mod 100 lt 50") }},
+	{"link: partition of", func(s *shop) (string, func()) {
+		node := pick(s.rng, nodes[1:])
+		s.must(s.lab.Partition(node))
+		return node, func() { s.must(s.lab.Heal()) }
+	}},
+	{"disk: full in", func(s *shop) (string, func()) {
+		var files []string
+		for _, pid := range s.processesOf("api") {
+			file := fmt.Sprintf("/proc/%d/root/data/order", pid)
+			s.must(errors.Join(os.Symlink("/dev/full", file+"~"), os.Rename(file+"~", file)))
+			files = append(files, file)
+		}
+		return "api", func() {
+			for _, file := range files {
+				os.Remove(file) // its task may have been replaced
+			}
+		}
+	}},
+	{"node: power cut of", func(s *shop) (string, func()) {
+		node := pick(s.rng, nodes[1:])
+		s.must(s.lab.Kill(s.t.Context(), node))
+		return node, func() { s.must(s.lab.Start(s.t.Context(), node)) }
+	}},
+}
+
+var routine = []trouble{
+	work("update of web", updateService+"--force web", ""),
+	work("update of api", updateService+"--force api", ""),
+	work("update of db", updateService+"--force db", ""),
+	work("scaling", "service scale -d files=4 api=1", "service scale files=2 api=2"),
+	work("drain", "node update --availability drain node2", "node update --availability active node2"),
+	work("an odd client", createService+"odd --constraint node.role==manager meshd/sample sample probe -every 200ms http://db:81/",
+		"service rm odd"),
+	work("a scanner", createService+"odd meshd/sample sample probe -every 200ms http://api:8080/.env", "service rm odd"),
+	work("long polling", createService+"odd meshd/sample sample probe -every 200ms -timeout 1m http://api:8080/slow?for=20s&", "service rm odd"),
+	{"routine: restart of meshd", func(s *shop) (string, func()) {
+		s.restartDaemon(pick(s.rng, nodes[1:]), lab.Meshd, syscall.SIGTERM)
+		return "", func() {}
+	}},
+}
+
+func work(name, command, undo string) trouble {
+	return trouble{"routine: " + name, func(s *shop) (string, func()) {
+		s.do(command)
+		return "", func() { s.do(cmp.Or(undo, "service ls")) }
+	}}
+}
+
+func (s *shop) anyService() string { return pick(s.rng, shopServices) }
+
+// set changes a service. The repair waits for its result.
+func (s *shop) set(service, wrong, right string) (string, func()) {
+	s.do(updateService + wrong + " " + service)
+	return service, func() { s.do(updateService + "--detach=false " + right + " " + service) }
+}
+
+// processesOf returns the processes of a service. The engines know them by other numbers.
+func (s *shop) processesOf(service string) (pids []int) {
+	all, err := os.ReadDir("/proc")
+	s.must(err)
+	for _, c := range s.containersOf(service) {
+		for _, entry := range all {
+			if groups, _ := os.ReadFile("/proc/" + entry.Name() + "/cgroup"); strings.Contains(string(groups), c.id) {
+				pid, err := strconv.Atoi(entry.Name())
+				s.must(err)
+				pids = append(pids, pid)
+			}
+		}
+	}
+	if len(pids) == 0 {
+		s.t.Fatalf("%s has no process", service)
+	}
+	return pids
+}
+
+// signal signals some replicas of a service.
+func (s *shop) signal(signal syscall.Signal, replicas int) (string, func()) {
+	service := s.anyService()
+	pids := s.processesOf(service)
+	for _, pid := range pids[:min(len(pids), replicas)] {
+		s.must(syscall.Kill(pid, signal))
+	}
+	return service, func() { s.do(updateService + "--detach=false --force " + service) }
+}
+
+// drop lets one of some nodes lose the packets that match.
+func (s *shop) drop(among []string, match string) (string, func()) {
+	node := pick(s.rng, among)
+	s.must(s.lab.Exec(node, exec.Command("nft",
+		"table netdev trouble { chain out { type filter hook egress device eth0 priority 0; "+match+" drop; }; }")))
+	return node, func() { s.must(s.lab.Exec(node, exec.Command("nft", "delete table netdev trouble"))) }
+}
