@@ -27,6 +27,27 @@ ann node1 fails grant-what-a-stack-needs
 follow grant-what-a-stack-needs-2
 ann node2 follow what-belongs-to-a-stack
 
+# A deployer's own volumes. The archive has a setuid file, and a link to a file of the node.
+mkdir seed && echo own >seed/tool && chmod 4755 seed/tool && ln -s /etc/passwd seed/link && tar -C seed -cf seed.tar .
+printf 'name: shop\nvolumes: {seed: {}}\nservices: {seed: {image: busybox, init: true, command: sleep 999, volumes: [seed:/v]}}\n' >seed.yaml
+check "a target for backups" meshctl volume target set --s3-endpoint https://s3.example.com s3://backups/access
+check "she imports a new volume" ann node1 meshctl volume import --node node2 shop_seed seed.tar
+check "but none of another stack" ann node1 exits_with 1 'must begin' meshctl volume import blog_seed seed.tar
+check "a project mounts it" ann node1 meshctl compose -f seed.yaml up --detach
+check "she backs it up" ann node1 meshctl volume backup shop_seed
+check "she restores it under a new name" ann node1 meshctl volume restore --as shop_copy --to node3 shop_seed
+check "she exports that" ann node1 meshctl volume export --output copy.tar shop_copy
+check "the link has stayed a link" mentions 'link -> /etc/passwd' tar -tvf copy.tar
+check "she removes the copy" ann node1 meshctl volume rm --node node3 shop_copy
+check "she removes the project with its volume" ann node1 meshctl compose -f seed.yaml down --volumes
+check "no volume is left" within prints "" meshctl volume ls --all-nodes --quiet
+docker service create --quiet --name blog_keeper --label com.docker.stack.namespace=blog --init --mount src=shop_seed,dst=/v busybox sleep 999 >/dev/null
+check "an admin backs up another stack's data under her name" within meshctl volume backup shop_seed
+theirs=$(meshctl volume backups --format '{{.Service}} {{.ID}}' shop_seed | sed -n 's/^blog_keeper //p')
+check "she cannot restore that" ann node1 exits_with 1 'another cluster or stack' meshctl volume restore --id "$theirs" --as shop_loot shop_seed
+docker service rm blog_keeper >/dev/null
+check "the target is removed" meshctl volume target rm --force
+
 page=docs/updates.md
 follow github-actions
 follow gitlab

@@ -6,7 +6,7 @@ page=docs/volumes.md
 follow import-and-export
 check "a service starts with it" meshctl service create --quiet --name web --init --mount source=site,target=/www busybox httpd -f -h /www
 follow import-and-export-2
-check "the export warns of the task" grep "may be inconsistent" "$repo/build/manual/output/volumes.md#import-and-export-2"
+check "the export has the file of the running task" grep index.html "$repo/build/manual/output/volumes.md#import-and-export-2"
 meshctl service exec web mv /www/index.html /www/other.html
 check "an import keeps the former data" mentions "former data stays in volume site.old-" meshctl volume import site site.tar --yes
 check "the task has the imported file" meshctl service exec web grep Hello /www/index.html
