@@ -11,6 +11,10 @@ import (
 type Contact struct {
 	VNI             uint32
 	Client, Backend netip.Addr
+	// Called is the address that the client has called. It is zero if the connection has entered at another node.
+	Called netip.Addr
+	// Relayed says that it has entered at another node, which sees both of its directions.
+	Relayed bool
 	// Idle is the least time since the last packet.
 	Idle time.Duration
 	// Taken says that a TCP handshake was completed, or that no policy has refused a UDP flow. Pending says that a handshake is under way.
@@ -32,8 +36,13 @@ func (b *Balancer) Contacts(visit func(Contact)) error {
 			continue
 		}
 		c := Contact{VNI: k.VNI, Client: k.Dst.netip(), Backend: k.Src.netip(), Idle: time.Duration(max(now-int64(f.Seen)-1, 0)) * time.Second}
-		if forward {
-			c.Client, c.Backend = k.Src.netip(), f.Dst.netip()
+		switch {
+		case forward:
+			c.Client, c.Called, c.Backend = k.Src.netip(), k.Dst.netip(), f.Dst.netip()
+		case f.Service != 0:
+			c.Called = f.Src.netip()
+		default:
+			c.Relayed = f.Flags&flowReturn == 0
 		}
 		if ipvs.Protocol(k.Proto) == ipvs.UDP {
 			c.Taken = f.Service != 0 && (f.Flags&flowLate == 0 || f.Flags&flowAccepted != 0) // only the entry node notes a refusal

@@ -22,6 +22,10 @@ func TestContacts(t *testing.T) {
 			if c.Client.String() != client {
 				return
 			}
+			called := map[string]string{"10.1.0.9": vip, "198.51.100.8": "192.0.2.1", "198.51.100.9": "192.0.2.1"}[client]
+			if c.Relayed != (called == "") || !c.Relayed && c.Called.String() != called {
+				t.Errorf("got %+v, want the called address %q", c, called)
+			}
 			if taken = taken || c.Taken; c.Local.IsValid() {
 				socket += fmt.Sprint(" ", c.Backend, " ", c.Local, " ", c.Remote)
 			}

@@ -323,6 +323,7 @@ const (
 	flowServed    = 32
 	flowLate      = 64
 	flowReset     = 128
+	flowReturn    = 256
 	flowHeld      = 16384
 	flowAssured   = 2048
 	flowShared    = 8192

@@ -79,10 +79,15 @@ func (m *Meter) scan() error {
 func (c *census) count(k ebpf.Contact) bool {
 	backend := address{k.VNI, k.Backend}
 	s := c.owners[backend]
-	if s == nil || k.Client == c.gateway {
+	if s == nil || k.Called.IsValid() && k.Called == c.gateway { // the proxy counts its requests, without its health checks
 		return false
 	}
-	if s.pending = s.pending || k.Pending; k.Taken {
+	// Only the entry node can tell its proxy from a client of a published port, so that node records the use.
+	maybeProxy := k.Relayed && s.wasProxied
+	if maybeProxy && !s.published {
+		return false
+	}
+	if s.pending = s.pending || k.Pending; k.Taken && !maybeProxy {
 		s.noteUse(k.Idle, k.Client)
 	}
 	if _, counted := c.found[socketOf(k)]; counted || !k.Local.IsValid() || !s.backends[backend] || !c.isOpen(k) {
@@ -91,7 +96,9 @@ func (c *census) count(k ebpf.Contact) bool {
 	c.found[socketOf(k)] = k
 	s.open++
 	s.busy[s.tasks[backend]] = true
-	s.noteUse(0, k.Client)
+	if s.client = k.Client; !maybeProxy {
+		s.noteUse(0, k.Client)
+	}
 	if limit := max(s.after, interval); s.after > 0 && k.Local.Addr() == k.Backend && k.Idle >= limit {
 		if c.silent[backend] == nil {
 			c.silent[backend] = map[sockdiag.Socket]time.Duration{}

@@ -65,7 +65,7 @@ type Meter struct {
 
 	mu       sync.Mutex
 	services map[string]*service // by ID
-	gateway  netip.Addr          // the source of the proxy's connections
+	gateway  netip.Addr          // the address at which the proxy calls tasks
 	open     map[socket]ebpf.Contact
 	scanned  time.Time
 	saved    map[socket]bool

@@ -153,8 +153,15 @@ func TestSocketsDecideWhatIsOpen(t *testing.T) {
 	n.table[0].Idle = maxSilence
 	n.wantOpen("a vanished client does not count", 0)
 	n.connect(true)
-	n.table[0].Client = gateway
+	n.table[0].Called = gateway
 	n.wantOpen("the proxy's pool does not count", 0)
+	n.connect(true)
+	n.table[0].Relayed = true
+	n.wantOpen("nor does that of another node", 0)
+	withPort := db(false)
+	withPort.Services[0].Ports = []swarm.PortConfig{{PublishedPort: 8080}}
+	n.set(1, withPort)
+	n.wantOpen("it may be a client of a published port", 1)
 	n.connect(false)
 	n.cfg.Namespace = func(uint32, netip.Addr) (*os.File, error) { return nil, nil }
 	n.wantOpen("a removed caller does not count", 0)
@@ -175,8 +182,12 @@ func TestSleepingIsExact(t *testing.T) {
 		"draining proxy": {func(n *node) { n.proxies = []map[string]web.Use{{"db": {Idle: time.Minute}}, {"db": {}}} }, 0},
 		"handshake":      {func(n *node) { n.table = []ebpf.Contact{{Backend: task, Pending: true}} }, 0},
 		"refused client": {func(n *node) { n.table = []ebpf.Contact{{Backend: task}} }, time.Hour},
-		"held":           {func(n *node) { n.cfg.Held = func(string) int { return 1 } }, 0},
-		"no eBPF":        {func(n *node) { n.cfg.Contacts = func(func(ebpf.Contact)) error { return errors.ErrUnsupported } }, refused},
+		"health checks": {func(n *node) {
+			n.view.Networks[0].Services[0].Ports = []swarm.PortConfig{{PublishedPort: 8080}}
+			n.table = []ebpf.Contact{{Backend: task, Called: gateway, Taken: true}, {Backend: task, Relayed: true, Taken: true}}
+		}, time.Hour},
+		"held":    {func(n *node) { n.cfg.Held = func(string) int { return 1 } }, 0},
+		"no eBPF": {func(n *node) { n.cfg.Contacts = func(func(ebpf.Contact)) error { return errors.ErrUnsupported } }, refused},
 		"no proxy": {func(n *node) {
 			n.cfg.Proxies = func(context.Context) ([]map[string]web.Use, error) { return nil, os.ErrNotExist }
 		}, refused},

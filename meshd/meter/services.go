@@ -33,6 +33,8 @@ type service struct {
 	awake, serves bool
 	// proxied says that its requests pass the proxy, and wasProxied that they ever did.
 	proxied, wasProxied bool
+	// published says that it has ports on all nodes, or ever had some.
+	published bool
 	// backends has the addresses of its tasks. Those that have left the view are false, and stay for one more scan.
 	backends map[address]bool
 	// tasks has the IDs for the addresses of its endpoints.
@@ -89,7 +91,7 @@ func (m *Meter) followNetwork(n protocol.Network, local []protocol.Assignment) {
 	}
 	for _, of := range n.Services {
 		if s := m.list(of.ID, of.Labels); s != nil {
-			s.awake = s.awake || of.Wait > 0 && !of.Sleeping
+			s.awake, s.published = s.awake || of.Wait > 0 && !of.Sleeping, s.published || len(of.Ports) > 0
 			if n.Ingress && label.AsksHTTP(of.Labels) || !n.Ingress && len(of.VIPs) > 0 && of.Labels[label.Protocol] != "" {
 				s.proxied, s.wasProxied = true, true
 			}

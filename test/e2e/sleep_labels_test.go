@@ -140,6 +140,7 @@ var sleepCases = []sleepCase{
 	{label: "mesh.http.sticky=on", curl: "-b mesh-task=0123456789abcdef01234567", want: "Set-Cookie"},
 	{label: "mesh.http.weight=5", peer: "-l mesh.idle=1s -l mesh.http.host=NAME.test -l mesh.http.tls=off -l mesh.http.weight=0"},
 	{label: "mesh.http.health=/healthz", flags: "-e SAMPLE_WARMUP=1s"},
+	{label: "mesh.http.health=/healthz", flags: "-l mesh.idle=7s", quick: true}, // longer than the time between two checks
 	{label: "mesh.http.redirect=http://other.test", want: "Location: http://other.test/request/"},
 	{label: "mesh.http.redirect-regex=^http://NAME.test/old/(.*)~http://NAME.test/request/$1~307",
 		url: "http://NAME.test/old/x", curl: "-L"},

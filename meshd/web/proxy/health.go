@@ -95,13 +95,13 @@ func (h *health) probe(ctx context.Context, b *backend) bool {
 	if err != nil {
 		return false
 	}
-	req.Host = h.host
+	req.Host, req.Close = h.host, true // an open connection could keep the service awake
 	req.Header.Set("User-Agent", "meshd health check")
 	res, err := b.ask(req)
 	if err != nil {
 		return false
 	}
 	defer res.Body.Close()
-	_, _ = io.CopyN(io.Discard, res.Body, upstream.MaxResponseHeader) // so that the connection can be used again
+	_, _ = io.CopyN(io.Discard, res.Body, upstream.MaxResponseHeader) // so that the task sees no reset
 	return res.StatusCode < http.StatusBadRequest
 }
