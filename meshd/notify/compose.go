@@ -70,8 +70,8 @@ func (o *outbox) item(n *store.Notice, event string) send.Item {
 			it.Lines = []string{p.Output}
 		}
 	} else if p := o.Problem(n.ID); p != nil && event == send.Closed {
-		it.Text = fmt.Sprintf("the stack %s is no longer affected, although %s", o.ch.Stack, p.Cause)
-		if p.Severity == store.SeverityNote {
+		it.Text = fmt.Sprintf("the stack %s is no longer affected, although problem %s remains", o.ch.Stack, p.ID)
+		if o.ch.Stack == "" || o.ch.Stack == p.Subject.Stack {
 			it.Text = "only a note remains: " + p.Cause
 		}
 	}

@@ -109,14 +109,18 @@ func TestStacksAndLogs(t *testing.T) {
 		task.ID, task.NodeID, task.Status.State = "t1", "n1", "failed"
 		w.save(task)
 		w.save(&store.Problem{ID: "web", Severity: broken, Subject: store.Subject{Stack: "shop"}, Output: "500", Task: "t1", Logs: true})
-		w.save(&store.Problem{ID: "node", Severity: broken, Output: "private", Effects: []store.Effect{{Subject: store.Subject{Stack: "shop"}}}})
+		effect := store.Effect{Subject: store.Subject{Stack: "shop"}, Severity: broken}
+		w.save(&store.Problem{ID: "node", Severity: broken, Output: "private", Advice: "private", Effects: []store.Effect{effect}})
 		w.open("blog", broken)
 		w.at(minute)
 		w.open("node", broken)
 		w.at(hour)
 		w.ops.want("30s opened web opened node opened blog")
 		shop.want("30s opened web 500 panic in t1 opened node", "6m0s closed node")
-		if text := shop.got[1].Items[0].Text; !strings.Contains(text, "although node fails") {
+		if all := fmt.Sprint(shop.got); strings.Contains(all, "private") || strings.Contains(all, "node fails") {
+			w.Errorf("the messages tell of a cause outside of the stack: %s", all)
+		}
+		if text := shop.got[1].Items[0].Text; !strings.Contains(text, "although problem node remains") {
 			w.Errorf("the all-clear is %q, want it to say that the cause remains", text)
 		}
 	})

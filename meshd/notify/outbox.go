@@ -59,7 +59,7 @@ func (o *outbox) track() {
 			o.hidden[e.ID] = true
 		}
 		if o.ch.Stack != "" {
-			p = problems.InStack(p, o.ch.Stack)
+			p = problems.ForStack(p, o.ch.Stack)
 		}
 		if p != nil && p.Severity != store.SeverityNote && p.Subject.ID != o.ch.ID && !o.admit(p, maxNotices) {
 			left, more.Severity = left+1, cmp.Or(more.Severity, p.Severity)

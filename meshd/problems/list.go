@@ -60,13 +60,19 @@ func rootCause(v *store.View, byID map[string]*judge.Finding, f *judge.Finding) 
 	const maxChain = 8
 	at := f
 	for range maxChain {
-		i := slices.IndexFunc(at.CausedBy, func(id string) bool { return byID[id] != nil && byID[id].Severity != store.SeverityNote })
+		i := slices.IndexFunc(at.CausedBy, func(id string) bool { return mayHide(byID[id], f) })
 		if i < 0 || v.Problem(at.ID) != nil {
 			return at
 		}
 		at = byID[at.CausedBy[i]]
 	}
 	return f // the causes form a circle
+}
+
+// mayHide reports whether a finding may become an effect of a cause, which may be nil. The operators of a stack can silence its problems,
+// so these hide nothing outside of it.
+func mayHide(cause, f *judge.Finding) bool {
+	return cause != nil && cause.Severity != store.SeverityNote && (cause.Subject.Stack == "" || cause.Subject.Stack == f.Subject.Stack)
 }
 
 // bounded replaces the problems that a check has too many of with one that counts them. Those that are listed already stay.

@@ -60,21 +60,3 @@ func Summary(p *store.Problem) string {
 	}
 	return strings.Join(parts, "; ")
 }
-
-// InStack returns a problem without its effects on others than a stack, or nil if it does not affect that stack.
-func InStack(p *store.Problem, stack string) *store.Problem {
-	return inStacks(p, func(s string) bool { return s == stack })
-}
-
-func inStacks(p *store.Problem, selected func(stack string) bool) *store.Problem {
-	part := *p
-	part.Effects = slices.DeleteFunc(slices.Clone(p.Effects), func(e store.Effect) bool { return !selected(e.Subject.Stack) })
-	switch {
-	case selected(p.Subject.Stack):
-	case len(part.Effects) == 0:
-		return nil
-	default:
-		part.Output, part.Task, part.Logs = "", "", false
-	}
-	return &part
-}

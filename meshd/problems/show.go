@@ -17,10 +17,10 @@ func Show(v *store.View, hasLeader bool, stack string) report.Problems {
 	if v.Cluster() != nil { // a manager that has restarted without a quorum has not applied its log
 		for _, p := range Current(v.Whole(), now) {
 			if stack != "" {
-				p = InStack(p, stack)
+				p = inStacks(p, only(stack))
 			}
 			if p != nil && !v.SeesStack("") {
-				p = visiblePart(v, p)
+				p = visiblePart(p, v.SeesStack)
 			}
 			if p != nil {
 				out = append(out, shown(v.Whole(), p, now))
@@ -44,18 +44,6 @@ func Show(v *store.View, hasLeader bool, stack string) report.Problems {
 			oneLine(cmp.Or(v.LevelObstacle(store.LevelMarks), "it is about to rise"), maxText)))
 	}
 	return out
-}
-
-// visiblePart returns what a user of some stacks sees of a problem, or nil. The text of a cause elsewhere may name other stacks.
-func visiblePart(v *store.View, p *store.Problem) *store.Problem {
-	if p = inStacks(p, v.SeesStack); p == nil || v.SeesStack(p.Subject.Stack) {
-		return p
-	}
-	p.Advice = "ask an admin about problem " + p.ID
-	if p.Cause = "node " + p.Subject.Name + " has a problem (" + p.Reason + ")"; p.Subject.Kind != store.KindNode {
-		p.Subject, p.Cause = judge.OfCluster(), "something outside of your stacks has a problem"
-	}
-	return p
 }
 
 func shown(v *store.View, p *store.Problem, now time.Time) report.OpenProblem {
