@@ -48,7 +48,7 @@ func (q *queue) trim(ctx context.Context, ops []*store.VolumeOp, now time.Time) 
 		for _, op := range old[:min(len(old), control.MaxBatch)] {
 			tx.Remove(op)
 		}
-		maps.DeleteFunc(q.jobs, func(id string, j *job) bool { return !j.running && tx.VolumeOp(id) == nil })
+		maps.DeleteFunc(q.jobs, func(id string, j *job) bool { return j.run == nil && tx.VolumeOp(id) == nil })
 		return nil
 	})
 	if err != nil {

@@ -193,12 +193,34 @@ func TestStartingTasksLeaveRoom(t *testing.T) {
 	for phase, want := range map[store.VolumePhase]bool{store.OpCopying: false, store.OpStarting: true} {
 		l := load{copies: map[string]bool{}, counts: map[lane]int{}}
 		for range perCluster {
-			l.add(&store.VolumeOp{Action: store.RestoreVolumes, To: "a", Phase: phase})
+			l.add(&store.VolumeOp{Action: store.RestoreVolumes, To: "a", Phase: phase}, "")
 		}
-		if got := l.admits(&store.VolumeOp{Action: store.RestoreVolumes, To: "a"}); got != want {
+		if got := l.admits(&store.VolumeOp{Action: store.RestoreVolumes, To: "a"}, "db"); got != want {
 			t.Errorf("room beside operations that are %s: %v, want %v", phase, got, want)
 		}
 	}
+}
+
+func TestHangingBackupsDelayOnlyTheirStack(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		c.actions[store.BackUpVolumes] = Action{Copy: func(ctx context.Context, r *Run) error {
+			if r.Op().Service == "db" {
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		}}
+		for i, service := range []string{"db", "db", "db", "bank"} {
+			id := string(rune('1' + i))
+			op := &store.VolumeOp{ID: id, Action: store.BackUpVolumes, Service: service, Volumes: []string{id}, From: "a", Phase: store.OpQueued}
+			c.do(func(tx *store.Tx) { tx.Create(op) })
+		}
+		for _, want := range []store.VolumePhase{store.OpQueued, store.OpDone} {
+			time.Sleep(yieldTime * 2 / 3)
+			if own, other := c.op("3").Phase, c.op("4").Phase; own != store.OpQueued || other != want {
+				c.Errorf("the third backup is %s and that of bank %s, want queued and %s", own, other, want)
+			}
+		}
+	})
 }
 
 func TestQueueAndHistory(t *testing.T) {

@@ -15,9 +15,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// This many operations with the same action run at once. So a night of backups does not delay a restore.
-const perNode, perCluster = 2, 8
-
 // queue decides which operations have a goroutine. It lasts for one term.
 type queue struct {
 	*Server
@@ -32,7 +29,8 @@ type queue struct {
 
 // job is what the queue remembers of an operation.
 type job struct {
-	running bool
+	// run is nil unless the operation has a goroutine.
+	run *Run
 	// tidy has the nodes that are cleaned up. It belongs to the goroutine while that runs.
 	tidy map[string]bool
 	// retryAt delays the next goroutine after a failure.
@@ -90,7 +88,7 @@ func concernsQueue(e store.Event) bool {
 
 func (q *queue) finished(r result) {
 	j := q.jobs[r.id]
-	if j.running = false; r.err != nil {
+	if j.run = nil; r.err != nil {
 		pause := j.backoff.Next()
 		j.retryAt = time.Now().Add(pause)
 		q.cfg.Log.Warn("work on volumes failed, will retry", "operation", r.id, "error", r.err, "in", pause)
@@ -125,11 +123,13 @@ func (q *queue) choose(v *store.View, ops []*store.VolumeOp, now time.Time) (cho
 			j = &job{}
 		}
 		begun := !op.Ended() && op.Phase != store.OpQueued
-		if begun || j.running {
-			current.add(op)
+		if j.run != nil && j.run.stalled() {
+			current.add(op, tenantOf(v, op))
+		} else if begun || j.run != nil {
+			current.add(op, "")
 		}
 		switch {
-		case j.running:
+		case j.run != nil:
 		case j.retryAt.After(now):
 			again = control.Earlier(again, j.retryAt)
 		case op.Ended():
@@ -144,56 +144,14 @@ func (q *queue) choose(v *store.View, ops []*store.VolumeOp, now time.Time) (cho
 		}
 	}
 	for _, op := range append(ended, queued...) {
-		if current.admits(op) {
-			current.add(op)
+		if current.admits(op, tenantOf(v, op)) {
+			current.add(op, "")
 			chosen = append(chosen, op)
+		} else {
+			again = control.Earlier(again, now.Add(yieldTime/6))
 		}
 	}
 	return chosen, again
-}
-
-// load is the work that is going on.
-type load struct {
-	copies map[string]bool // by store.VolumeKey
-	counts map[lane]int
-}
-
-// lane is an action on a node, or in the whole cluster if node is empty.
-type lane struct {
-	action store.VolumeAction
-	node   string
-}
-
-// add counts an operation. One that only waits for its tasks takes no room, because they may need the data of one that is queued.
-func (l load) add(op *store.VolumeOp) {
-	room := 1
-	if op.Phase == store.OpStarting {
-		room = 0
-	}
-	l.counts[lane{op.Action, ""}] += room
-	for _, node := range nodesOf(op) {
-		l.counts[lane{op.Action, node}] += room
-		for _, name := range op.Volumes {
-			l.copies[store.VolumeKey(name, node)] = true
-		}
-	}
-}
-
-// admits reports whether there is room for an operation or its clean-up. An import needs none, because its client is waiting to send.
-func (l load) admits(op *store.VolumeOp) bool {
-	full := l.counts[lane{op.Action, ""}] >= perCluster
-	for _, node := range nodesOf(op) {
-		full = full || l.counts[lane{op.Action, node}] >= perNode
-		if slices.ContainsFunc(op.Volumes, func(name string) bool { return l.copies[store.VolumeKey(name, node)] }) {
-			return false
-		}
-	}
-	return !full || op.Ended() || op.Action == store.ImportVolumes
-}
-
-// nodesOf returns the IDs of the nodes that take part in an operation.
-func nodesOf(op *store.VolumeOp) []string {
-	return slices.DeleteFunc(slices.Compact([]string{op.From, op.To}), func(id string) bool { return id == "" })
 }
 
 func (q *queue) start(ctx context.Context, op *store.VolumeOp) {
@@ -202,8 +160,8 @@ func (q *queue) start(ctx context.Context, op *store.VolumeOp) {
 		j = &job{tidy: map[string]bool{}, backoff: tick.Backoff{Min: 200 * time.Millisecond, Max: 5 * time.Minute}}
 		q.jobs[op.ID] = j
 	}
-	j.running = true
-	r := &Run{cfg: q.cfg, proposer: q.proposer, action: q.actions[op.Action], first: op, holds: q.holds}
+	r := &Run{cfg: q.cfg, proposer: q.proposer, action: q.actions[op.Action], first: op, holds: q.holds, advanced: time.Now()}
+	j.run = r
 	q.workers.Go(func() {
 		select {
 		case q.results <- result{op.ID, q.work(ctx, r, j.tidy)}:

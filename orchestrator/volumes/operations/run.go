@@ -52,6 +52,7 @@ type Run struct {
 
 	mu       sync.Mutex
 	progress Progress
+	advanced time.Time // when progress last changed
 }
 
 // Op returns the operation as it is stored now.
@@ -90,7 +91,16 @@ func (r *Run) Update(ctx context.Context, fn func(tx *store.Tx, op *store.Volume
 func (r *Run) Report(p Progress) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.progress = p
+	if p != r.progress {
+		r.progress, r.advanced = p, time.Now()
+	}
+}
+
+// stalled reports whether the progress has not changed for yieldTime.
+func (r *Run) stalled() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Since(r.advanced) >= yieldTime
 }
 
 func (r *Run) reported() Progress {
