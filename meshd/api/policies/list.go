@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -67,7 +68,7 @@ func List(ctx context.Context, c member.Control, q Query) (out report.Policy, _ 
 		return out, err
 	}
 	e, err := c.Enforcement(ctx)
-	if len(q.Names) > 0 {
+	if len(q.Names) > 0 || !access.UserOf(ctx).Covers("") { // it has the nodes with tasks of any stack
 		e.Restricted = protocol.Coverage{}
 	}
 	addEnforcement(&out, e, ids)
