@@ -57,6 +57,9 @@ type Service struct {
 	Created  time.Time
 	Tasks    []Task
 	Stack    string `json:",omitempty"`
+	// OwnAuth has the login servers that its routes may find only in its stack. FullName says that those of other stacks find it only by that.
+	OwnAuth  []string `json:",omitempty"`
+	FullName bool     `json:",omitempty"`
 	// Held is set while tasks are stopped for an operation on their volumes. Requests then wait longer for one.
 	Held bool `json:",omitempty"`
 	Sleep

@@ -294,6 +294,10 @@ type Service struct {
 	Created time.Time `json:",omitzero"`
 	// Held is set where requests pass the HTTP proxy, while an operation on volumes has stopped tasks that will return.
 	Held bool `json:",omitempty"`
+	// OwnAuth has the login servers that its routes may find only in its stack. FullName says that the routes of other stacks find it
+	// only by that. Both are set only on the ingress network.
+	OwnAuth  []string `json:",omitempty"`
+	FullName bool     `json:",omitempty"`
 	// Wait is set for a service that may sleep. While no task serves, clients wait this long for one.
 	Wait time.Duration `json:",omitempty"`
 	// Sleeping says that no task gets new connections, even if it still serves.

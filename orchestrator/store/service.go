@@ -39,6 +39,16 @@ type Service struct {
 	WokenBy string `json:",omitempty"`
 	// Schedule is set for scheduled jobs.
 	Schedule *Schedule `json:",omitempty"`
+	// Confined has the references of its current and previous spec that stay within its stack.
+	Confined Confined `json:",omitzero"`
+}
+
+// Confined has the references by name that restricted users have written. A name may get its service long after it was checked.
+type Confined struct {
+	// After has values of the label mesh.after, and ForwardAuth the names of login servers.
+	After, ForwardAuth []string `json:",omitempty"`
+	// ShortName says that the routes of other stacks find this service as a login server only by its full name.
+	ShortName bool `json:",omitempty"`
 }
 
 // Why returns the reason for the status of the service's update.

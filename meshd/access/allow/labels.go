@@ -122,7 +122,7 @@ func (c *check) serviceLabel(key, value string) {
 		c.interval(key, value, minBackupInterval)
 	case label.VIP:
 		c.virtualIPs(value)
-	case label.After: // the status of the update would quote the errors of the other service
+	case label.After: // it would wait for ever; see store.Confined
 		for _, d := range order.Dependencies(c.service) {
 			if s := d.Find(c.service, c.v.ServiceByName); s != nil && !c.owns(s) {
 				c.refuse("label %s: service %s not found in stack %s", key, d.Name, c.stack)

@@ -35,6 +35,7 @@ func (w write) service(e store.Event) error {
 		return cmp.Or(allow.Limits(w.v, s.Stack(), old, next), w.succession(old, next))
 	}
 	err := cmp.Or(allow.Service(w.v, s.Stack(), old, next), w.succession(old, next))
+	confine(old, next)
 	if err == nil && old != nil && next.PreviousSpec != nil && !sameCode(*next.PreviousSpec, old.Spec) { // a failure may bring that one back
 		return w.confined(old, next.PreviousSpec)
 	}

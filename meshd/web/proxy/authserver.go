@@ -108,10 +108,11 @@ func leadsTo(t route.Target, port string) bool {
 // asking service, or if only one stack has such a service. need describes fits for the error.
 func (v *view) findRoute(name string, asking *web.Service, need string, fits func(route.Target) bool) (route.Target, error) {
 	short := func(s *web.Service) bool { return strings.HasSuffix(s.Name, name) && s.Name == s.Stack+"_"+name }
+	open := !slices.Contains(asking.OwnAuth, name)
 	for _, named := range []func(*web.Service) bool{
 		func(s *web.Service) bool { return s.Stack == asking.Stack && short(s) },
-		func(s *web.Service) bool { return s.Name == name },
-		short,
+		func(s *web.Service) bool { return s.Name == name && (open || s.Stack == asking.Stack) },
+		func(s *web.Service) bool { return short(s) && open && !s.FullName },
 	} {
 		var found route.Target
 		for _, t := range v.table.Targets() {

@@ -98,6 +98,26 @@ func TestForwardAuthStaysInItsStack(t *testing.T) {
 	n.expect("a.example/", "=503")
 }
 
+func TestDeployersNamesStayInTheirStacks(t *testing.T) {
+	n, app := newNode(t), task(t, "app", mirror)
+	for _, c := range []struct {
+		name          string
+		own, fullName bool
+		want          string
+	}{
+		{"login", false, false, "=200"}, {"login", true, false, "=503"}, {"bank_login", false, true, "=200"},
+		{"login", false, true, "=503"}, {"bank_login", true, false, "=503"},
+	} {
+		site := inStack("shop", service("app", "host=a.example tls=off forward-auth="+c.name, app))
+		server := inStack("bank", service("login", "auth-server=/", app))
+		if server.FullName = c.fullName; c.own {
+			site.OwnAuth = []string{c.name}
+		}
+		n.serve(site, server)
+		n.expect("a.example/", c.want)
+	}
+}
+
 // answerTo returns the status and body of the response to a request, or the error.
 func answerTo(c *http.Client, req *http.Request) string {
 	res, err := c.Do(req)

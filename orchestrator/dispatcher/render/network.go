@@ -145,6 +145,7 @@ func Service(v *store.View, s *store.Service, n *store.Network) protocol.Service
 		out.Ports = openPorts(s)
 		if label.AsksHTTP(s.Active().Labels) {
 			out.Created, out.Labels, out.Held = s.CreatedAt, label.GuardHTTP(out.Labels), heldByVolumes(v, s)
+			out.OwnAuth, out.FullName = s.Confined.ForwardAuth, s.Confined.ShortName
 		}
 	} else {
 		out.Exposed, out.Ranges = s.Endpoint.Ports, ranges.On(v, s.Active(), n.ID)
@@ -256,6 +257,7 @@ func containerName(v *store.View, t *store.Task) string {
 func SameService(a, b *store.Service) bool {
 	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) && label.SameForAllNodes(a.Spec.Labels, b.Spec.Labels) &&
 		reflect.DeepEqual(a.Endpoint, b.Endpoint) && slices.Equal(volumeSources(a), volumeSources(b)) &&
+		reflect.DeepEqual(a.Confined, b.Confined) &&
 		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) && elastic.Sleeps(a) == elastic.Sleeps(b) && (a.Sleep == nil) == (b.Sleep == nil) &&
 		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b)
 }

@@ -85,12 +85,16 @@ func Dependencies(s *store.Service) []Dependency {
 	return all
 }
 
-// Find returns the service that the dependency of s names, or nil. A service of the same stack comes first.
+// Find returns the service that the dependency of s names, or nil. A service of the same stack comes first. Only an admin's label
+// leads to any other.
 func (d Dependency) Find(s *store.Service, byName func(string) *store.Service) *store.Service {
-	if found := byName(s.Stack() + "_" + d.Name); found != nil {
-		return found
+	confined := slices.Contains(s.Confined.After, s.Spec.Labels[label.After])
+	for _, name := range []string{s.Stack() + "_" + d.Name, d.Name} {
+		if found := byName(name); found != nil && (!confined || found.Stack() == s.Stack()) {
+			return found
+		}
 	}
-	return byName(d.Name)
+	return nil
 }
 
 // CheckCycle returns an error if a service waits for itself. after returns the services that a service waits for.

@@ -60,6 +60,9 @@ func (g gate) awaitDependencies() bool {
 		switch ready, failure := g.checkDependency(other, dep); {
 		case ready, failure != "" && dep.Optional:
 		case failure != "":
+			if stack := g.service.Stack(); stack != "" && stack != other.Stack() {
+				failure = "has failed" // the details may quote its output
+			}
 			g.fail(reasons.Update{Service: other.Spec.Name}, "service "+other.Spec.Name+" "+failure)
 			return true
 		default:
