@@ -46,7 +46,7 @@ type simulation struct {
 	ca      *certs.CA
 	cluster string
 	log     *slog.Logger
-	inbox   simInbox
+	inbox   simInboxes
 }
 
 // simNode is one machine. Its engine and its disk survive a stop of its daemon.

@@ -15,6 +15,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -30,6 +32,7 @@ type simEngine struct {
 	rng    *rand.Rand
 	tasks  map[string]agent.Task // by container
 	faulty bool
+	prompt bool
 	// started, if set, is called with each task that has started.
 	started func(agent.Task)
 }
@@ -42,6 +45,7 @@ func newSimEngine(t testing.TB, seed uint64) *simEngine {
 func (e *simEngine) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	d, err := e.Engine.Describe(ctx)
 	d.Hostname = cmp.Or(e.hostname, d.Hostname)
+	d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.NetworkPolicy))
 	return d, err
 }
 
@@ -50,6 +54,13 @@ func (e *simEngine) setFaulty(faulty bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.faulty = faulty
+}
+
+// setPrompt ends the random delays.
+func (e *simEngine) setPrompt() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.prompt = true
 }
 
 // onStart sets the function that is called with each task that has started.
@@ -63,6 +74,9 @@ func (e *simEngine) onStart(started func(agent.Task)) {
 func (e *simEngine) delay(ctx context.Context, most time.Duration) error {
 	e.mu.Lock()
 	pause, fails := time.Duration(e.rng.Int64N(int64(most))), e.faulty && e.rng.IntN(10) == 0
+	if e.prompt {
+		pause = 0
+	}
 	e.mu.Unlock()
 	select {
 	case <-time.After(pause):

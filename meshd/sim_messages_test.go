@@ -2,6 +2,7 @@ package meshd
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -21,44 +22,62 @@ import (
 	"github.com/meshd/meshd/test/long"
 )
 
-// simInbox receives the messages of all channels.
+// simInboxes has an inbox for each URL.
+type simInboxes struct{ byURL sync.Map }
+
+func (all *simInboxes) of(url string) *simInbox {
+	b, _ := all.byURL.LoadOrStore(url, &simInbox{})
+	return b.(*simInbox)
+}
+
+func (all *simInboxes) open(url string) (notify.Target, error) { return all.of(url), nil }
+
+// simInbox receives the messages of a channel.
 type simInbox struct {
 	mu    sync.Mutex
 	items []string
 }
 
-func (b *simInbox) open(string) (notify.Target, error) { return b, nil }
-func (b *simInbox) Pause() time.Duration               { return time.Second }
-func (b *simInbox) Ping(context.Context) error         { return nil }
+func (b *simInbox) Pause() time.Duration       { return time.Second }
+func (b *simInbox) Ping(context.Context) error { return nil }
 
 func (b *simInbox) Send(_ context.Context, m send.Message) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, it := range m.Items {
-		b.items = append(b.items, it.Event+" "+it.Reason+": "+it.Text)
+		b.items = append(b.items, fmt.Sprint(it.Event, " ", it.Reason, ": ", it.Text, []string{it.Severity, it.Subject, it.Advice}, it.Lines))
 	}
 	return nil
+}
+
+func (b *simInbox) take() (items []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	items, b.items = b.items, nil
+	return items
 }
 
 // expectMessages lets time pass, and checks the beginnings of the items that have arrived.
 func (s *simulation) expectMessages(d time.Duration, want ...string) {
 	s.Helper()
 	time.Sleep(d)
-	s.inbox.mu.Lock()
-	defer s.inbox.mu.Unlock()
-	if !slices.EqualFunc(s.inbox.items, want, strings.HasPrefix) {
-		s.Fatalf("got the messages %q, want %q", s.inbox.items, want)
+	if got := s.inbox.of("").take(); !slices.EqualFunc(got, want, strings.HasPrefix) {
+		s.Fatalf("got the messages %q, want %q", got, want)
 	}
-	s.inbox.items = nil
 }
 
-func (s *simulation) addChannel() {
-	for _, n := range s.nodes { // equal hostnames would be a problem
+// nameNodes gives each node its own hostname. Equal ones would be a problem.
+func (s *simulation) nameNodes() {
+	for _, n := range s.nodes {
 		n.stop()
 		n.engine.hostname = n.name
 		n.start()
 	}
 	time.Sleep(25 * time.Second)
+}
+
+func (s *simulation) addChannel() {
+	s.nameNodes()
 	m := s.leader().control()
 	storetest.Create(s, m.Store(), m, &store.Channel{ID: "ops", Name: "ops", Deploys: true, Wait: 5 * time.Second, Interval: 10 * time.Second})
 	s.expectMessages(5 * time.Second)

@@ -45,6 +45,7 @@ step_race-e2e() { MESHD_TEST_LONG='' test/e2e/race.sh ${ARGS:-}; }
 # clusters and elections in virtual time, with hundreds of seeds
 step_simulations() {
 	tests ./meshd -run 'TestClusterUnderRandomActions|TestLinearisable|TestTiredOperator' -sim.seed 100 -sim.seeds 50 -sim.steps 300 -linear.seeds 500 -operator.seeds 200
+	tests ./meshd -run TestNothingCrossesStacks
 	tests ./overlay/floating/elect -elect.seeds 100
 }
 # databases through 200 faults, transfers through power cuts, and 60 mistakes of an operator

@@ -52,7 +52,7 @@ step_lint() { make --no-print-directory lint; }
 step_race() {
 	# These mostly encode megabytes, walk through tables or let virtual time pass. Other steps run them, and the long run does with the detector.
 	local slow='TasksWithLarge.*|(Log|Status|RequestElement)Limit|RequestSizeLimits|MaxMessage|MapEntries.*AreLimited|OfficialClient|Roles|RolesOnOtherPaths'
-	slow+='|NoRouteShowsAnotherStack|NoFieldIsIgnored|FencedTask(MovesWithinThirtySeconds|SurvivesRestartsAndBlips|KeepsItsGracePeriod)|FenceLabelOnRunningService'
+	slow+='|NoRouteShowsAnotherStack|NothingCrossesStacks|NoFieldIsIgnored|FencedTask(MovesWithinThirtySeconds|SurvivesRestartsAndBlips|KeepsItsGracePeriod)|FenceLabelOnRunningService'
 	race_tests -skip "^Test($slow)\$" -p $(($(nproc) * 2)) ./meshd ./meshd/{membership,api,api/users,node,dataplane,floating/...,notify} ./meshd/web/{proxy/...,redirect,certificates,secrets} ./dns \
 		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission/...,agent,logs/...,store,transport/tunnel,liveness}
 }
