@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // Reconciler keeps a Balancer in the desired state. It retries what failed, repairs what

@@ -21,9 +21,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/connqueue"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/api"
-	"github.com/meshd/meshd/meshd/base/connqueue"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )

@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -159,14 +160,14 @@ func (e *simEngine) checkPorts(id string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	want := map[uint32]bool{}
-	for _, p := range agent.HostPorts(e.tasks[id].Endpoint) {
+	for _, p := range protocol.HostPorts(e.tasks[id].Endpoint) {
 		want[p.PublishedPort] = true
 	}
 	for other, t := range e.tasks {
 		if other == id || e.State(t.Task.ID) != agent.ContainerRunning {
 			continue
 		}
-		for _, p := range agent.HostPorts(t.Endpoint) {
+		for _, p := range protocol.HostPorts(t.Endpoint) {
 			if want[p.PublishedPort] {
 				e.t.Errorf("tasks %s and %s both have port %d of node %s", e.tasks[id].Task.ID, t.Task.ID, p.PublishedPort, t.Task.NodeID)
 			}

@@ -19,7 +19,7 @@ var idleWork = []string{
 	"orchestrator/dispatcher.(*Dispatcher).keepDescribed", "orchestrator/dispatcher.(*Dispatcher).submit",
 	"orchestrator/dispatcher.(*Dispatcher).recordReports", "orchestrator/transport/rpc.(*Server).recheck", "meshd/manager.(*Manager).reconnectNodes",
 	// The leader's control loops, and the search for unused networks.
-	"orchestrator/leader/control.runRounds", "orchestrator/agent.(*Agent).runPruner",
+	"orchestrator/control.runRounds", "orchestrator/agent.(*Agent).runPruner",
 }
 
 func TestUnusedFeaturesAreIdle(t *testing.T) {
@@ -67,7 +67,7 @@ func wakeUps() map[string]int64 {
 		frames := runtime.CallersFrames(r.Stack())
 		for f, more := frames.Next(); more; f, more = frames.Next() {
 			name, ours := strings.CutPrefix(f.Function, "github.com/meshd/meshd/")
-			if strings.HasPrefix(name, "runtime.") || strings.HasPrefix(name, "meshd/base/tick.") {
+			if strings.HasPrefix(name, "runtime.") || strings.HasPrefix(name, "internal/tick.") {
 				continue
 			}
 			if ours {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/overlay/link"
 )
 

@@ -10,7 +10,7 @@ script=test/run.sh results=build/test
 
 # light lists the packages whose tests can run at a low priority: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
 light() {
-	go list ./meshd ./certs/... ./cmd/... ./meshd/{access,api,backup,dashboard,observe,plan,problems,host/setup,web}/... ./orchestrator/... ./test/{arch,bench,compat,docs,forward,vulncheck}/... |
+	go list ./meshd ./certs/... ./cmd/... ./meshd/{access,api,backup,dashboard,observe,plan,problems,setup,web}/... ./orchestrator/... ./test/{arch,bench,compat,docs,forward,vulncheck}/... |
 		grep -vE '/(meshctl/lab|api/(networks|system)|web/proxy|orchestrator/(admission|consensus|agent/runner(/netns)?|transport/[a-z]+))$'
 }
 

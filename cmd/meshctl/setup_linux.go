@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/input"
 	"github.com/meshd/meshd/cmd/meshctl/machine"
-	"github.com/meshd/meshd/meshd/host/setup"
+	"github.com/meshd/meshd/meshd/setup"
 )
 
 func setupCommand(dockerCLI command.Cli) *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/base/nftset"
+	"github.com/meshd/meshd/internal/nftset"
 )
 
 // stickySet has the UDP marks of VIPs with affinity. IPVS keeps affinity for each service, so a rule gives their datagrams to the

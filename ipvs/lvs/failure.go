@@ -3,7 +3,7 @@ package lvs
 import (
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/base/nftset"
+	"github.com/meshd/meshd/internal/nftset"
 )
 
 // Names in a container's nftables rule set.

@@ -8,7 +8,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 
-	"github.com/meshd/meshd/meshd/base/nftset"
+	"github.com/meshd/meshd/internal/nftset"
 )
 
 // If this node or one of its containers calls a published port of another node, the task may be here. The connection then returns through

@@ -11,8 +11,8 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/nftset"
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/base/nftset"
 )
 
 // EntryTable closes all ports of this node's containers on the mesh network to other nodes, except those that published ports forward

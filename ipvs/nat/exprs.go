@@ -11,8 +11,8 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/nftset"
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/base/nftset"
 )
 
 // tables are the maps of one IP version. They are constant, so that other programs cannot change them.

@@ -6,8 +6,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/api/lookup"
-	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/deploy"
@@ -20,7 +18,7 @@ import (
 
 func (r Reader) service(s *store.Service) Service {
 	tasks := slices.Collect(r.EachTaskOfService(s.ID))
-	status := view.ServiceStatus(s, tasks)
+	status := tasklife.ServiceStatus(s, tasks)
 	out := Service{
 		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[store.StackLabel], Mode: deploy.ModeName(s.Spec.Mode), Schedule: s.Spec.Labels[label.Schedule],
 		Wanted: status.DesiredTasks, Running: status.RunningTasks, Completed: status.CompletedTasks, Hosts: hostsOf(s.Active().Labels),
@@ -81,7 +79,7 @@ func updated(s *store.Service, tasks []*store.Task) (n int) {
 
 func (r Reader) task(t *store.Task) Task {
 	out := Task{
-		ID: t.ID, Name: strings.TrimSuffix(lookup.TaskName(r.View, t), "."+t.ID), Service: t.ServiceID, Slot: t.Slot, Node: t.NodeID,
+		ID: t.ID, Name: strings.TrimSuffix(tasklife.Name(r.View, t), "."+t.ID), Service: t.ServiceID, Slot: t.Slot, Node: t.NodeID,
 		State: t.Status.State, Desired: tasklife.Desired(t), Message: t.Status.Message, Error: t.Status.Err,
 		Since: t.Status.Timestamp, Created: t.CreatedAt, Version: t.SpecVersion,
 	}

@@ -25,8 +25,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/dns"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/plan"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/dns/ebpf"
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy/lookups"

@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/web"
 )

@@ -14,7 +14,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/phrase"
+	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/overlay"
 )

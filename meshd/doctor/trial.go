@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshd/meshd/meshd/base/phrase"
+	"github.com/meshd/meshd/internal/phrase"
 )
 
 // Trial contains what a node tested from inside of a container, and the same tests from the node itself, to find the cause of a

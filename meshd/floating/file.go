@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/meshd/floating/handover"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/floating"

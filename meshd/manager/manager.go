@@ -19,10 +19,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/api/policies/revocation"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/notify"
 	"github.com/meshd/meshd/meshd/problems/conditions"
-	"github.com/meshd/meshd/meshd/revocation"
 	"github.com/meshd/meshd/meshd/web/secrets"
 	webstorage "github.com/meshd/meshd/meshd/web/storage/server"
 	"github.com/meshd/meshd/orchestrator/admission"

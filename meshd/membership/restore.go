@@ -14,8 +14,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/meshd/api"
-	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"

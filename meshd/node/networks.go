@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/host/machine"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/base/phrase"
 	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"

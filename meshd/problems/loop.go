@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/problems/judge"
-	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

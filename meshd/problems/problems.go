@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/phrase"
+	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/orchestrator/store"
 )

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

@@ -197,18 +197,3 @@ func Slot(t swarm.Task) string {
 	}
 	return strconv.Itoa(t.Slot)
 }
-
-// HostPorts returns the ports that are published in host mode. The API shows them as ports of
-// the task.
-func HostPorts(e *swarm.EndpointSpec) []swarm.PortConfig {
-	if e == nil {
-		return nil
-	}
-	var out []swarm.PortConfig
-	for _, p := range e.Ports {
-		if p.PublishMode == swarm.PortConfigPublishModeHost {
-			out = append(out, p)
-		}
-	}
-	return out
-}

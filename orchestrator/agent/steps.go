@@ -64,7 +64,7 @@ func (w *worker) prepare(ctx context.Context) error {
 		}
 		// On its own networks, the engine itself detects ports that are in use.
 		if len(task.Attachments) > 0 && !task.WayOut {
-			err := w.agent.cfg.Dataplane.Free(HostPorts(task.Endpoint))
+			err := w.agent.cfg.Dataplane.Free(protocol.HostPorts(task.Endpoint))
 			if w.portsTaken = err != nil; w.portsTaken && !(task.Early && w.predecessorBindsPorts()) {
 				return err
 			}
@@ -106,7 +106,7 @@ func (w *worker) predecessorBindsPorts() bool {
 // before the node has stopped the old containers.
 func (w *worker) checkExclusive() error {
 	t := w.assignment()
-	if len(HostPorts(t.Endpoint)) == 0 && len(t.Task.GenericResources) == 0 {
+	if len(protocol.HostPorts(t.Endpoint)) == 0 && len(t.Task.GenericResources) == 0 {
 		return nil
 	}
 	if old := w.agent.unassignedRunning(); old != "" {
@@ -121,7 +121,7 @@ func (w *worker) start(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if w.portsTaken {
-		if err := w.agent.cfg.Dataplane.Free(HostPorts(w.assignment().Endpoint)); err != nil {
+		if err := w.agent.cfg.Dataplane.Free(protocol.HostPorts(w.assignment().Endpoint)); err != nil {
 			return err
 		}
 	}
@@ -186,7 +186,7 @@ func (w *worker) noteProcess(process Process) {
 	w.setStatus(func(s *swarm.TaskStatus) {
 		w.exposed = exposed
 		s.ContainerStatus = &swarm.ContainerStatus{ContainerID: w.container.ID, PID: process.PID}
-		s.PortStatus.Ports = HostPorts(w.task.Endpoint)
+		s.PortStatus.Ports = protocol.HostPorts(w.task.Endpoint)
 	})
 }
 

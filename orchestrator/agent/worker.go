@@ -10,7 +10,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/label/redact"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"

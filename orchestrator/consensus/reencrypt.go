@@ -14,7 +14,7 @@ import (
 	boltdb "github.com/hashicorp/raft-boltdb/v2"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 )
 
 // newLogSuffix marks an incomplete copy of the log.

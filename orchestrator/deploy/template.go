@@ -8,7 +8,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/images/registries"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -43,7 +42,7 @@ func (ch Change) applyTemplate(tx *store.Tx, old, next *store.Service) {
 
 // sameTasks reports whether tasks of one spec can stay under the other.
 func sameTasks(a, b *swarm.ServiceSpec) bool {
-	return equalJSON(a.TaskTemplate, b.TaskTemplate) && slices.Equal(agent.HostPorts(a.EndpointSpec), agent.HostPorts(b.EndpointSpec)) &&
+	return equalJSON(a.TaskTemplate, b.TaskTemplate) && slices.Equal(protocol.HostPorts(a.EndpointSpec), protocol.HostPorts(b.EndpointSpec)) &&
 		a.Labels[label.PreStart] == b.Labels[label.PreStart] &&
 		(!protocol.OnBridge(b.TaskTemplate) || protocol.UsesIngress(a.EndpointSpec) == protocol.UsesIngress(b.EndpointSpec))
 }

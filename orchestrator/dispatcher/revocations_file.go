@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
 	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/protocol"

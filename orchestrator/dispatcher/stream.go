@@ -8,7 +8,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/admission/identity"
 	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
 	"github.com/meshd/meshd/orchestrator/protocol"

@@ -3,7 +3,7 @@ package dispatcher
 import (
 	"sync"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // taskWaiters are requests that wait for changes of a task.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/base/tick"
-	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"

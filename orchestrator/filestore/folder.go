@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 )
 
 // Folder is a local directory. It is never created, since a missing directory may mean that a file system is not mounted.

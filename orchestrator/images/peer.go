@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 const (

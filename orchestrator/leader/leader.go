@@ -23,7 +23,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // Component is a part of the leader's work, such as the scheduler.

@@ -386,3 +386,18 @@ func OnBridge(spec swarm.TaskSpec) bool {
 func UsesIngress(e *swarm.EndpointSpec) bool {
 	return e != nil && slices.ContainsFunc(e.Ports, func(p swarm.PortConfig) bool { return p.PublishMode != swarm.PortConfigPublishModeHost })
 }
+
+// HostPorts returns the ports that are published in host mode. The API shows them as ports of
+// the task.
+func HostPorts(e *swarm.EndpointSpec) []swarm.PortConfig {
+	if e == nil {
+		return nil
+	}
+	var out []swarm.PortConfig
+	for _, p := range e.Ports {
+		if p.PublishMode == swarm.PortConfigPublishModeHost {
+			out = append(out, p)
+		}
+	}
+	return out
+}

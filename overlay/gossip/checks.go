@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // check probes a machine over TCP with sign, pings its daemon over UDP, and sends the result to the loop. unanswered is set if the

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // Run runs failure detection until ctx ends. It does not announce a leave when it stops, since the node's containers keep serving

@@ -6,7 +6,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // ErrNotOpen means that gossip does not listen yet.

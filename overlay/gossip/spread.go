@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // spread broadcasts membership updates immediately, until ctx ends. Memberlist would hold them until its next tick, but it

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // Each node watches the next two in ID order, so that every machine is probed once per watchInterval regardless of cluster size.

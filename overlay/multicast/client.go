@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
 )

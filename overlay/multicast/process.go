@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/base/proc"
+	"github.com/meshd/meshd/internal/proc"
 )
 
 // answerTime is how long a relay may take to start or to answer. It usually takes milliseconds.

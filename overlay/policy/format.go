@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/meshd/meshd/meshd/base/phrase"
+	"github.com/meshd/meshd/internal/phrase"
 )
 
 // Format returns rules as the value of a label.

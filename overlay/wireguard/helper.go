@@ -19,7 +19,7 @@ import (
 	"golang.zx2c4.com/wireguard/ipc"
 	"golang.zx2c4.com/wireguard/tun"
 
-	"github.com/meshd/meshd/meshd/base/proc"
+	"github.com/meshd/meshd/internal/proc"
 )
 
 // A TUN device and its sessions end with the process that opened it. So wireguard-go has a process of its own,

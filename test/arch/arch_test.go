@@ -15,7 +15,7 @@ import (
 const module = "github.com/meshd/meshd"
 
 // base has what the standard library lacks.
-const base = "meshd/base"
+const base = "internal"
 
 // folderRule lists the folders of the project that files below a folder may import, beside their own.
 type folderRule struct {
@@ -217,11 +217,11 @@ func TestPackageComments(t *testing.T) {
 	}
 }
 
-// Other modules may import only the public packages. The layout follows the architecture, which a folder internal would hide.
+// Other modules may import only the public packages. Most others stay outside of the folder internal, which would hide the architecture.
 func TestOtherPackagesAreInternal(t *testing.T) {
 	const notice = "This package is internal to meshd."
 	for _, f := range goFiles(t) {
-		if f.comment == "" || f.main || f.test || within(f.folder, "test") || !strings.HasPrefix(f.comment, "Package ") {
+		if f.comment == "" || f.main || f.test || withinAny(f.folder, []string{"test", base}) || !strings.HasPrefix(f.comment, "Package ") {
 			continue
 		}
 		importable := slices.Contains(PublicPackages(), f.folder)

@@ -15,8 +15,8 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/dataplane/wake"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/meshd/wake"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/test/eventually"

@@ -123,7 +123,7 @@ func anchors(text string) (names []string) {
 // The overview of packages must list all of them, and none that does not exist.
 func TestArchitectureNamesThePackages(t *testing.T) {
 	text := documents(t)["docs/architecture.md"]
-	for _, folder := range []string{"overlay", "ipvs", "dns", "certs", "meshd", "orchestrator", "cmd", "test"} {
+	for _, folder := range []string{"overlay", "ipvs", "dns", "certs", "meshd", "orchestrator", "internal", "cmd", "test"} {
 		for _, m := range regexp.MustCompile(`\b`+folder+`/[a-z]+\b`).FindAllString(text, -1) {
 			if _, err := os.Stat(filepath.Join(root, m)); err != nil {
 				t.Error("docs/architecture.md:", err)

@@ -17,8 +17,8 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/backup"
-	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // ScheduleOptions contains the flags for regular backups.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/input"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/meshd/backup"
-	"github.com/meshd/meshd/meshd/base/durable"
 )
 
 // Options contains the flags of swarm backup.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/base/phrase"
+	"github.com/meshd/meshd/internal/phrase"
 )
 
 // node is a machine as seen by the Docker swarm (old) and by the new cluster (target). target is nil if the machine has not joined the

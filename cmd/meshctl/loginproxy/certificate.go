@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 )
 
 const (

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/credential"
-	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/meshd/report"
 )
 

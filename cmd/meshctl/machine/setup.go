@@ -20,8 +20,8 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/doctor"
-	"github.com/meshd/meshd/meshd/host/setup"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/setup"
 )
 
 // Setup shows what has to change on this machine, and changes it.

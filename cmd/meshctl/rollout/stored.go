@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/deploy/result"
 	"github.com/meshd/meshd/orchestrator/store"

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/cli/cli/command"
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/base/phrase"
+	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/meshd/report"
 )
 

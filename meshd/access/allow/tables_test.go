@@ -8,8 +8,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	templates "github.com/meshd/meshd/orchestrator/deploy/placeholder"
 	"github.com/meshd/meshd/orchestrator/label"
+	templates "github.com/meshd/meshd/orchestrator/placeholder"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

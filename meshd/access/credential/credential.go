@@ -20,9 +20,10 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/containerd/errdefs"
+
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/access"
-	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -37,14 +38,14 @@ var stackName = regexp.MustCompile(`^[a-zA-Z0-9][\w.-]*$`)
 // CheckRole returns an error unless a user can have a role for some stacks.
 func CheckRole(role string, stacks []string) error {
 	if !access.Role(role).Valid() {
-		return fault.Invalid("there is no role %q: choose viewer, operator, deployer or admin", role)
+		return invalid("there is no role %q: choose viewer, operator, deployer or admin", role)
 	}
 	if access.Role(role) == access.Admin && len(stacks) > 0 {
-		return fault.Invalid("an admin cannot be limited to stacks: choose the role deployer")
+		return invalid("an admin cannot be limited to stacks: choose the role deployer")
 	}
 	for _, s := range stacks {
 		if len(s) > maxName || !stackName.MatchString(s) {
-			return fault.Invalid("%q is not the name of a stack; repeat --stack for several", s)
+			return invalid("%q is not the name of a stack; repeat --stack for several", s)
 		}
 	}
 	return nil
@@ -60,9 +61,9 @@ func Issue(tx *store.Tx, c store.Credential, csr string) (out report.Issued, _ e
 	case err != nil:
 		return out, err
 	case c.Name == "" || len(c.Name) > maxName || strings.ContainsFunc(c.Name, func(r rune) bool { return !unicode.IsGraphic(r) }):
-		return out, fault.Invalid("the name of a user has 1 to %d printable characters", maxName)
+		return out, invalid("the name of a user has 1 to %d printable characters", maxName)
 	case time.Until(c.Expires) <= 0 || time.Until(c.Expires) > maxLife:
-		return out, fault.Invalid("a credential must expire in the future, and within ten years")
+		return out, invalid("a credential must expire in the future, and within ten years")
 	case c.ID == "":
 		c.ID = store.NewID()
 	}
@@ -98,7 +99,7 @@ func Delegate(tx *store.Tx, stacks []string) {
 
 func sign(api store.API, c *store.Credential, csr string) ([]byte, error) {
 	if api.Port == 0 {
-		return nil, fault.Invalid("the managers have no port for users yet; open one with: meshctl swarm update --api :2376")
+		return nil, invalid("the managers have no port for users yet; open one with: meshctl swarm update --api :2376")
 	}
 	ca, err := certs.ParseCA(api.Cert, api.Key)
 	if err != nil {
@@ -106,7 +107,7 @@ func sign(api store.API, c *store.Credential, csr string) ([]byte, error) {
 	}
 	cert, err := ca.SignClient([]byte(csr), pkix.Name{CommonName: c.Name, SerialNumber: c.ID}, c.Expires)
 	if err != nil {
-		return nil, fault.Invalid("%v", err)
+		return nil, invalid("%v", err)
 	}
 	return cert, nil
 }
@@ -162,4 +163,8 @@ func (p Proof) Find(v *store.View) *store.Credential {
 func digest(data []byte) []byte {
 	sum := sha256.Sum256(data)
 	return sum[:]
+}
+
+func invalid(format string, args ...any) error {
+	return errdefs.ErrInvalidArgument.WithMessage(fmt.Sprintf(format, args...))
 }

@@ -9,11 +9,11 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/store"

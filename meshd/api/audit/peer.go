@@ -5,8 +5,8 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/meshd/meshd/internal/proc"
 	"github.com/meshd/meshd/meshd/access"
-	"github.com/meshd/meshd/meshd/base/proc"
 )
 
 // Peer is the client of a request: a process on this machine, the holder of a client certificate,

@@ -14,12 +14,12 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/allow"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/forward"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -110,7 +110,7 @@ func healthyTasks(v *store.View, name string, u access.User) (*store.Service, []
 		exists = true // scaling down leaves gaps between slots
 		n := v.Node(t.NodeID)
 		if !s.Asleep() && tasklife.Serves(t) && tasklife.Wanted(t) && n != nil && n.Status.State != swarm.NodeStateDown {
-			out = append(out, task{t.ID, lookup.TaskName(v, t), t.Slot, n})
+			out = append(out, task{t.ID, tasklife.Name(v, t), t.Slot, n})
 		}
 	}
 	if !exists {

@@ -5,26 +5,12 @@ package lookup
 
 import (
 	"cmp"
-	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
-
-// TaskName returns the name that Docker gives a task: service.slot.task, or service.node.task for global services.
-func TaskName(v *store.View, t *store.Task) string {
-	service := t.ServiceID
-	if s := v.Service(t.ServiceID); s != nil {
-		service = s.Spec.Name
-	}
-	slot := t.NodeID
-	if t.Slot != 0 {
-		slot = strconv.Itoa(t.Slot)
-	}
-	return cmp.Or(t.Name, fmt.Sprintf("%s.%s.%s", service, slot, t.ID))
-}
 
 // Find returns the object with the ID ref. If there is none, it returns the object with the name ref, and then the
 // only object whose ID begins with ref. kind is the kind of object for error messages.
@@ -79,7 +65,7 @@ func Task(v *store.View, ref string) (*store.Task, error) {
 	if t := v.Task(ref); t != nil {
 		return t, nil
 	}
-	return Find("task", ref, v.Tasks(), func(t *store.Task) string { return TaskName(v, t) })
+	return Find("task", ref, v.Tasks(), func(t *store.Task) string { return tasklife.Name(v, t) })
 }
 
 // Network finds a network by its ID, its name or the beginning of its ID.

@@ -7,8 +7,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/leader/allocator/ipam"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
 )
@@ -16,7 +16,7 @@ import (
 // checkIngressUnused returns an error if the ingress network cannot be removed.
 func checkIngressUnused(v *store.View, n *store.Network) error {
 	for _, s := range v.Services() {
-		if e := s.Spec.EndpointSpec; e != nil && len(agent.HostPorts(e)) < len(e.Ports) {
+		if e := s.Spec.EndpointSpec; e != nil && len(protocol.HostPorts(e)) < len(e.Ports) {
 			return fault.Invalid("ingress network cannot be removed because service %s depends on it", s.ID)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/policies/revocation"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/revocation"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )

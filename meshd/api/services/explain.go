@@ -25,7 +25,7 @@ func (h *Handlers) taskExplain(w http.ResponseWriter, r *http.Request, c member.
 			return err
 		}
 		out = report.Explanation{
-			ID: t.ID, Name: lookup.TaskName(v, t), NodeID: t.NodeID, DesiredState: tasklife.Desired(t), Status: t.Status,
+			ID: t.ID, Name: tasklife.Name(v, t), NodeID: t.NodeID, DesiredState: tasklife.Desired(t), Status: t.Status,
 			Nodes: scheduler.Explain(v.Whole(), t),
 		}
 		return nil

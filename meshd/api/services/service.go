@@ -10,12 +10,13 @@ import (
 	"github.com/meshd/meshd/meshd/api/hide"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/preview"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/preview"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 func (h *Handlers) serviceList(w http.ResponseWriter, r *http.Request, c member.Control) error {
@@ -39,7 +40,7 @@ func (h *Handlers) serviceList(w http.ResponseWriter, r *http.Request, c member.
 			}
 			item := view.Service(v.Whole(), o)
 			if status {
-				item.ServiceStatus = view.ServiceStatus(o, v.TasksOfService(o.ID))
+				item.ServiceStatus = tasklife.ServiceStatus(o, v.TasksOfService(o.ID))
 				if o.Asleep() { // scripts and monitors take 0/1 for a failure
 					item.ServiceStatus.DesiredTasks = 0
 				}

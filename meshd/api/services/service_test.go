@@ -12,9 +12,9 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/spec/spectest"
-	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 func TestServiceLifecycle(t *testing.T) {
@@ -322,7 +322,7 @@ func TestJobStatus(t *testing.T) {
 		add(3, swarm.TaskStateComplete, 0) // tasks of the previous run
 		add(tc.running, swarm.TaskStateRunning, 1)
 		add(tc.completed, swarm.TaskStateComplete, 1)
-		if got := *view.ServiceStatus(s, tasks); got != tc.want {
+		if got := *tasklife.ServiceStatus(s, tasks); got != tc.want {
 			t.Errorf("%s: %+v, want %+v", name, got, tc.want)
 		}
 	}

@@ -119,7 +119,7 @@ func (tf taskFilter) match(v *store.View, t *store.Task) bool {
 	if len(tf.Filters["label"]) > 0 && !tf.matchLabels(t, s) {
 		return false
 	}
-	return len(tf.Filters["name"]) == 0 || tf.MatchPrefix("name", lookup.TaskName(v, t))
+	return len(tf.Filters["name"]) == 0 || tf.MatchPrefix("name", tasklife.Name(v, t))
 }
 
 // matchLabels checks the labels of the task's service, or those of the task if the service has been removed.

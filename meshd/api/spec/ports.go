@@ -9,7 +9,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/limits"
@@ -131,7 +130,7 @@ func checkTaskPorts(v *store.View, requested map[hostPort][]publishedPort, selfI
 		}
 		for _, p := range t.Status.PortStatus.Ports {
 			if dynamic[publishedPortOf(p).hostPort] {
-				return fault.Invalid("port '%d' is already in use by task '%s' on its node as a host-published port", p.PublishedPort, lookup.TaskName(v, t))
+				return fault.Invalid("port '%d' is already in use by task '%s' on its node as a host-published port", p.PublishedPort, tasklife.Name(v, t))
 			}
 		}
 	}

@@ -7,11 +7,11 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/leader/autoscale"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -68,7 +68,7 @@ func publishUsageOf(spec *swarm.ServiceSpec, nodes int) (p publishUsage) {
 		}
 	}
 	if spec.EndpointSpec != nil {
-		host := len(agent.HostPorts(spec.EndpointSpec))
+		host := len(protocol.HostPorts(spec.EndpointSpec))
 		all = len(spec.EndpointSpec.Ports)
 		for _, port := range spec.EndpointSpec.Ports {
 			p.text += len(port.Name)

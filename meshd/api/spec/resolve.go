@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/meshd/access/owner"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/plan/exposure"
 	"github.com/meshd/meshd/orchestrator/label/egress"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
@@ -74,7 +75,7 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	if err := checkEngineNetwork(v, spec); err != nil {
 		return err
 	}
-	if err := CheckRestrictedPorts(v, spec, v.Service(selfID)); err != nil {
+	if err := exposure.CheckRestrictedPorts(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
 	if err := elastic.AdmitIdle(v, spec, v.Service(selfID)); err != nil {

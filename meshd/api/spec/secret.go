@@ -7,7 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/orchestrator/deploy/placeholder"
+	"github.com/meshd/meshd/orchestrator/placeholder"
 )
 
 // maxSecretName is Docker's maximum length of the names of secrets and configs.

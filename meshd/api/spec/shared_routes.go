@@ -1,123 +1,36 @@
 package spec
 
 import (
-	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
-	"github.com/meshd/meshd/meshd/web/traefik/stored"
-	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/meshd/plan/exposure"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// MixedRoute is a route that services share by weight, although they differ in a label that limits access.
-type MixedRoute struct {
-	Route, Label string
-	Services     []string
-}
-
-func (m MixedRoute) String() string {
-	return fmt.Sprintf("services %s share %s but differ in %s, so a client that one refuses can get through to another", strings.Join(m.Services, " and "), m.Route, m.Label)
-}
-
 // AdmitAlone is Admit for a change that takes effect by itself. The changes of a draft are checked together, by CheckSharedRoutes.
 func AdmitAlone(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
-	if err := Admit(v, s, old); err != nil || !Weighted(s.Labels) {
+	if err := Admit(v, s, old); err != nil || !exposure.Weighted(s.Labels) {
 		return err
 	}
-	return refuseNew(plannedMixed(v, nil), plannedMixed(v, s))
+	return refuseNew(exposure.PlannedMixed(v, nil), exposure.PlannedMixed(v, s))
 }
 
-// CheckSharedRoutes returns an error if a deploy causes a MixedRoute, or adds a service to one.
+// CheckSharedRoutes returns an error if a deploy causes a mixed route, or adds a service to one.
 func CheckSharedRoutes(before, after *store.View) error {
-	return refuseNew(plannedMixed(before, nil), plannedMixed(after, nil))
+	return refuseNew(exposure.PlannedMixed(before, nil), exposure.PlannedMixed(after, nil))
 }
 
-func refuseNew(before, after []MixedRoute) error {
+func refuseNew(before, after []exposure.MixedRoute) error {
 	for _, m := range after {
-		if !slices.ContainsFunc(before, func(old MixedRoute) bool {
-			return old.Route == m.Route && old.Label == m.Label && !slices.ContainsFunc(m.Services, func(s string) bool { return !slices.Contains(old.Services, s) })
+		if !slices.ContainsFunc(before, func(old exposure.MixedRoute) bool {
+			return old.Route == m.Route && old.Label == m.Label &&
+				!slices.ContainsFunc(m.Services, func(s string) bool { return !slices.Contains(old.Services, s) })
 		}) {
 			return fault.Invalid("with this change, %v: give them the same value. To change it for all, use one meshctl stack deploy, or first move all but one to other host names", m)
 		}
 	}
 	return nil
-}
-
-// MixedRoutes returns those that nodes serve now.
-func MixedRoutes(v *store.View) []MixedRoute {
-	labels := map[string]map[string]string{}
-	for _, s := range v.Services() {
-		labels[s.Spec.Name] = s.Active().Labels
-	}
-	return mixed(labels)
-}
-
-// plannedMixed returns the mixed routes of the newest versions, and of next unless that is nil.
-func plannedMixed(v *store.View, next *swarm.ServiceSpec) []MixedRoute {
-	labels := map[string]map[string]string{}
-	for _, s := range v.Services() {
-		if labels[s.Spec.Name] = s.Spec.Labels; next == nil {
-			next = &s.Spec // with any spec, Translate takes the newest versions
-		}
-	}
-	if next != nil {
-		labels[next.Name] = next.Labels
-	}
-	for name, r := range stored.Translate(v, next) {
-		labels[name] = r.Labels
-	}
-	return mixed(labels)
-}
-
-// mixed takes the labels of all services, by name.
-func mixed(labels map[string]map[string]string) (out []MixedRoute) {
-	var services []web.Service
-	for name, l := range labels {
-		if Weighted(l) {
-			services = append(services, web.Service{ID: name, Name: name, Stack: l[store.StackLabel], Labels: plan.HTTPLabels(l)})
-		}
-	}
-	for p := range route.NewTable(services).Places() {
-		var names []string
-		first, differ := guards(p.Targets[0], labels), map[string]bool{}
-		for _, t := range p.Targets {
-			names = append(names, t.Service.Name)
-			for key, value := range guards(t, labels) {
-				if value != first[key] && p.Redirect == "" {
-					differ[key] = true
-				}
-			}
-		}
-		for _, key := range slices.Sorted(maps.Keys(differ)) {
-			out = append(out, MixedRoute{p.Host + p.Path, key, names})
-		}
-	}
-	return out
-}
-
-// Weighted reports whether the labels of a service may share a route with others.
-func Weighted(labels map[string]string) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(labels)), func(key string) bool {
-		return strings.HasPrefix(key, label.HTTP+".") && strings.HasSuffix(key, ".weight")
-	})
-}
-
-// guards returns the guards of a route, with the full name of its authentication server.
-func guards(t route.Target, services map[string]map[string]string) map[string]string {
-	r := *t.Route
-	if parts := strings.FieldsFunc(r.ForwardAuth, func(c rune) bool { return c == ':' || c == '/' }); len(parts) > 0 {
-		name := strings.TrimPrefix(parts[min(1, len(parts)-1)], "tasks.") // all of it, or the host of a URL
-		if own := t.Service.Stack + "_" + name; services[own] != nil {    // the proxy prefers the server of the same stack
-			r.ForwardAuth = strings.Replace(r.ForwardAuth, name, own, 1)
-		}
-	}
-	return r.Guards()
 }

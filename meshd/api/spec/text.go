@@ -9,8 +9,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/orchestrator/deploy/placeholder"
 	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/placeholder"
 )
 
 // expandTemplates returns a service's container with its templates expanded for a sample task.

@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/preview"
+	"github.com/meshd/meshd/meshd/api/preview"
 	"github.com/meshd/meshd/orchestrator/deploy/history"
 	"github.com/meshd/meshd/orchestrator/store"
 )

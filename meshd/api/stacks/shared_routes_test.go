@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/apitest"
-	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/plan/exposure"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -44,7 +44,7 @@ func TestSharedRoutesHaveTheSameGuards(t *testing.T) {
 	wantMixed := func(want int) {
 		t.Helper()
 		r.Control.Store().View(func(v *store.View) {
-			if got := spec.MixedRoutes(v); len(got) != want {
+			if got := exposure.MixedRoutes(v); len(got) != want {
 				t.Errorf("mixed routes: %v, want %d", got, want)
 			}
 		})

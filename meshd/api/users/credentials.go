@@ -14,6 +14,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/internal/phrase"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/credential"
 	"github.com/meshd/meshd/meshd/api/audit"
@@ -21,10 +23,8 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/base/phrase"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 )

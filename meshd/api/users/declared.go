@@ -11,13 +11,13 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/credential"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )

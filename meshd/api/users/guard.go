@@ -10,11 +10,11 @@ import (
 	"time"
 	"weak"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/credential"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )

@@ -7,7 +7,6 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -28,7 +27,7 @@ func ServicesOn(v *store.View, n *store.Network) map[string]network.ServiceInfo 
 		if !known { // only once for each service, because it may have thousands of ports
 			info = serviceInfo(service, n)
 		}
-		task := network.Task{Name: lookup.TaskName(v, t), EndpointID: t.ID, Info: map[string]string{"Host IP": hostOf(v, t)}}
+		task := network.Task{Name: tasklife.Name(v, t), EndpointID: t.ID, Info: map[string]string{"Host IP": hostOf(v, t)}}
 		for _, a := range t.NetworksAttachments {
 			if a.Network.ID == n.ID && len(a.Addresses) > 0 {
 				task.EndpointIP = a.Addresses[0].Addr()

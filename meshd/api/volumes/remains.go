@@ -64,7 +64,7 @@ func remainingTasks(v *store.View, n *store.Node) (out []report.Remnant) {
 		if t.ServiceID == "" || tasklife.Ended(t) || !tasklife.Placed(t) {
 			continue
 		}
-		item := report.Remnant{Kind: report.RemnantTask, Name: strings.TrimSuffix(lookup.TaskName(v, t), "."+t.ID)}
+		item := report.Remnant{Kind: report.RemnantTask, Name: strings.TrimSuffix(tasklife.Name(v, t), "."+t.ID)}
 		switch {
 		case !placement.Reached(n):
 			item.Reason = "the node is down, and has not confirmed its end"

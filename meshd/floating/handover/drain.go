@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/conntrack"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/nft"
 )

@@ -16,9 +16,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/meshd/meshd/internal/durable"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/base/durable"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/nft"
 )
 

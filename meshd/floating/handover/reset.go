@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/conntrack"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/sockdiag"
 )

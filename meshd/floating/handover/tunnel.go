@@ -13,7 +13,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/transport/bulk"
 	"github.com/meshd/meshd/overlay/nft"
 )

@@ -20,8 +20,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/base/durable"
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/durable"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"

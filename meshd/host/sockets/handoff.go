@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/fdpass"
+	"github.com/meshd/meshd/internal/fdpass"
 )
 
 // The process that serves /var/run/docker.sock must work without the daemon too, so it accepts connections itself and hands them to

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/base/fdpass"
-	"github.com/meshd/meshd/meshd/base/proc"
+	"github.com/meshd/meshd/internal/fdpass"
+	"github.com/meshd/meshd/internal/proc"
 )
 
 // The keeper is this program in a second process with its own session. It listens on a second socket next to the API's, and passes the

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/meshd/meshd/meshd/base/durable"
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/durable"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // A new entry is written at once, but with savePause between two writes. Times and counts wait for tidyInterval.

@@ -14,9 +14,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
-	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/problems"
 	"github.com/meshd/meshd/meshd/problems/judge"

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/plan/exposure"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-func sharesRoutes(s *store.Service) bool { return spec.Weighted(s.Active().Labels) }
+func sharesRoutes(s *store.Service) bool { return exposure.Weighted(s.Active().Labels) }
 
 func hasPorts(s *store.Service) bool {
 	return s.Active().EndpointSpec != nil && len(s.Active().EndpointSpec.Ports) > 0
@@ -16,7 +16,7 @@ func hasPorts(s *store.Service) bool {
 
 // judgeMixedRoutes reports routes that are only partly protected.
 func judgeMixedRoutes(q *inquiry) {
-	for _, m := range spec.MixedRoutes(q.View) {
+	for _, m := range exposure.MixedRoutes(q.View) {
 		q.reads(store.KindService) // the names of authentication servers depend on which services exist
 		slices.Sort(m.Services)
 		f := q.warn(OfService(q.ServiceByName(m.Services[0])), "routes", "route_mixed", m.String(), "give these services the same value of that label")
@@ -28,7 +28,7 @@ func judgeMixedRoutes(q *inquiry) {
 
 // judgeRestrictedPorts reports ports that are open although a label restricts them.
 func judgeRestrictedPorts(q *inquiry, s *store.Service) {
-	if err := spec.CheckRestrictedPorts(q.View, s.Active(), nil); err != nil {
+	if err := exposure.CheckRestrictedPorts(q.View, s.Active(), nil); err != nil {
 		says, advice, _ := strings.Cut(err.Error(), "; ")
 		q.warn(OfService(s), checkAccess, "port_unrestricted", "service "+s.Spec.Name+": "+says, advice)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/caddyserver/certmagic"
 	"go.uber.org/zap"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // All nodes learn of a new host at the same time. If each tried to order its certificate, they would queue on the same lock.

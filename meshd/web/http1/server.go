@@ -20,7 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/connqueue"
+	"github.com/meshd/meshd/internal/connqueue"
 )
 
 // Server serves connections with the settings of an http.Server.

@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/base/fdpass"
+	"github.com/meshd/meshd/internal/fdpass"
 	"github.com/meshd/meshd/meshd/web"
 )
 

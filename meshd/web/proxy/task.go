@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/web/coalesce"
 	"github.com/meshd/meshd/meshd/web/proxy/eject"
 	"github.com/meshd/meshd/meshd/web/proxy/pulse"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/web/proxy/gauge"
 	"github.com/meshd/meshd/meshd/web/proxy/grpcstatus"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/web/storage/message"
 )
 

@@ -29,7 +29,7 @@ import (
 
 	"github.com/caddyserver/certmagic"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/web/storage/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

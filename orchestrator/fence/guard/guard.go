@@ -20,8 +20,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/base/durable"
-	"github.com/meshd/meshd/meshd/base/proc"
+	"github.com/meshd/meshd/internal/durable"
+	"github.com/meshd/meshd/internal/proc"
 )
 
 // Command is the first argument with which meshd starts itself as the guard. The program must then call Serve.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 )
 
 // record is a set of names in a file, one on each line. Errors are only logged: if a name is lost, its image stays.

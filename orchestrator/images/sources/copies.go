@@ -12,8 +12,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/base/tick"
-	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 )

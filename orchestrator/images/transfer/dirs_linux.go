@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/meshd/meshd/meshd/base/proc"
+	"github.com/meshd/meshd/internal/proc"
 )
 
 // rootInUse returns the data directory of the containerd at a socket, or "" if its process is not visible. It looks for the open

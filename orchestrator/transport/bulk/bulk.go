@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/base/connqueue"
+	"github.com/meshd/meshd/internal/connqueue"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )

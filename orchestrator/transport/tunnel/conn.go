@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // downCheckPeriod is how often the hub checks for connections to nodes that are down.

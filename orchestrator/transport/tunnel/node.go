@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/meshd/base/connqueue"
+	"github.com/meshd/meshd/internal/connqueue"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // The leader discards each operation. These limits are for those that it has forgotten, as after "swarm restore" or "swarm leave".

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // Config holds the dependencies of a Node.

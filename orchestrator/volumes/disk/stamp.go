@@ -11,7 +11,7 @@ import (
 	"github.com/containerd/errdefs"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 )
 
 // stampFile is beside markFile. It has a time at which tasks used the volume, so it shows when the disk has returned to a snapshot.

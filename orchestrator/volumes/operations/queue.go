@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/meshd/meshd/meshd/base/tick"
-	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/nftables"
 
-	"github.com/meshd/meshd/meshd/base/nftset"
+	"github.com/meshd/meshd/internal/nftset"
 	"github.com/meshd/meshd/overlay/nft/table"
 	"github.com/meshd/meshd/overlay/policy"
 )

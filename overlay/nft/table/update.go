@@ -14,7 +14,7 @@ import (
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/base/nftset"
+	"github.com/meshd/meshd/internal/nftset"
 )
 
 // Wanted is the content of a table that is updated in place. While a table is replaced, a packet can pass the hooks of the new one

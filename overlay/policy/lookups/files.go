@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 )
 
 // Each task has a file. It is not synced, since a power cut also ends the containers.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/web"
 )
 

@@ -19,7 +19,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/test/arch"
 )
 

@@ -22,7 +22,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/time/rate"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/observe/usage"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/web/storage/message"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )

@@ -120,7 +120,7 @@ func (p *Plan) network(t agent.Task) error {
 	p.expose(t.Endpoint)
 	p.expose(servedPorts(t.Service.Labels))
 	if !MeshBesideBridge(t) { // otherwise the engine would publish them on the bridge, which does not get the replies
-		p.Publish(agent.HostPorts(t.Endpoint)) // without t.WayOut only for display, the data plane publishes the ports
+		p.Publish(protocol.HostPorts(t.Endpoint)) // without t.WayOut only for display, the data plane publishes the ports
 	}
 	return nil
 }
@@ -260,7 +260,7 @@ func (p *Plan) engineNetwork(t agent.Task) error {
 		p.Create.HostConfig.NetworkMode = container.NetworkMode(mode)
 	}
 	if mode == "" {
-		p.Publish(agent.HostPorts(t.Endpoint))
+		p.Publish(protocol.HostPorts(t.Endpoint))
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
-	"github.com/meshd/meshd/orchestrator/deploy/placeholder"
+	"github.com/meshd/meshd/orchestrator/placeholder"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/agent"
-	"github.com/meshd/meshd/orchestrator/deploy/placeholder"
+	"github.com/meshd/meshd/orchestrator/placeholder"
 )
 
 // ValuesOf returns the values for the templates of a task.

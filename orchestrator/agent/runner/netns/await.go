@@ -13,7 +13,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 

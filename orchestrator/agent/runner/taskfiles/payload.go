@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/containerspec"
-	"github.com/meshd/meshd/orchestrator/deploy/placeholder"
+	"github.com/meshd/meshd/orchestrator/placeholder"
 )
 
 // Limits for the expanded templates of secrets and configs in bytes: for a single one, and for all

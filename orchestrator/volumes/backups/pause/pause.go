@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/meshd/meshd/meshd/base/proc"
+	"github.com/meshd/meshd/internal/proc"
 )
 
 // Command is the first argument with which meshd starts itself to pause containers. The program must then call Serve.

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // touch gives the regular files among paths a new ctime, and returns their size.

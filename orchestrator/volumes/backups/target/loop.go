@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshd/meshd/meshd/base/tick"
-	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

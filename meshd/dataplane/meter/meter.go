@@ -1,0 +1,217 @@
+// Package meter measures on one node how much the services are used that sleep or scale.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// The load balancer's table tells which connections went to a virtual IP or published port, and when. It cannot tell whether a silent
+// one is still open, so the sockets of containers decide that.
+package meter
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"golang.org/x/time/rate"
+
+	"github.com/meshd/meshd/internal/durable"
+	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/demand"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/protocol"
+)
+
+const (
+	// interval is the time between two samples while a service that may sleep is awake. The sources forget, and the leader asks rarely.
+	interval = 10 * time.Second
+	patience = demand.Timeout - time.Second/2
+)
+
+// Config has the sources of a Meter. All fields must be set.
+type Config struct {
+	Dataplane interface {
+		View() agent.View
+		AppliedRevisions() (map[string]uint64, <-chan struct{})
+	}
+	Contacts  func(func(ebpf.Contact)) error
+	Namespace func(vni uint32, addr netip.Addr) (*os.File, error)
+	Proxies   func(context.Context) ([]map[string]web.Use, error)
+	// CPU returns the busy processors of a service, and the number of tasks that it has measured.
+	CPU func(service string) (float64, int)
+	// Held returns the number of connections that wait for a service.
+	Held func(service string) int
+	// Fit reports whether a task listens on no TCP port, and at which paths it has filled anonymous volumes.
+	Fit func(task string) (deaf bool, filled []string, _ error)
+	// File keeps the open connections that the load balancer has forgotten.
+	File   string
+	Logger *slog.Logger
+}
+
+// Meter answers the leader's queries.
+type Meter struct {
+	cfg   Config
+	began time.Time
+	warn  rate.Sometimes
+
+	mu       sync.Mutex
+	services map[string]*service // by ID
+	gateway  netip.Addr          // the address at which the proxy calls tasks
+	open     map[socket]ebpf.Contact
+	scanned  time.Time
+	saved    map[socket]bool
+}
+
+// New returns a Meter.
+func New(cfg Config) *Meter {
+	m := &Meter{cfg: cfg, began: time.Now(), scanned: time.Now(), warn: rate.Sometimes{Interval: time.Minute}}
+	m.services, m.open = map[string]*service{}, map[socket]ebpf.Contact{}
+	var saved []ebpf.Contact
+	_ = durable.ReadJSON(cfg.File, &saved) // it rarely exists
+	for _, c := range saved {
+		m.open[socketOf(c)] = c
+	}
+	return m
+}
+
+// Run takes samples until ctx ends.
+func (m *Meter) Run(ctx context.Context) error {
+	var due <-chan time.Time
+	var awake []string
+	for {
+		_, changed := m.cfg.Dataplane.AppliedRevisions()
+		if awake = m.addAwake(awake); due == nil && len(awake) > 0 {
+			due = time.After(interval)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-due:
+			_, _ = m.Report(ctx, demand.Query{Services: awake}) // it logs its errors
+			due, awake = nil, nil
+		}
+	}
+}
+
+// addAwake adds the services that may fall asleep to a list.
+func (m *Meter) addAwake(ids []string) []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.follow(m.cfg.Dataplane.View())
+	for id, s := range m.services {
+		if s.awake && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// Report answers a query. It returns an error if the node lags behind the query.
+func (m *Meter) Report(ctx context.Context, q demand.Query) (demand.Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if err := m.await(ctx, q); err != nil {
+		return nil, err
+	}
+	return m.measure(ctx, q), nil
+}
+
+// await waits until the data plane has a state, and holds new connections if the query asks for that.
+func (m *Meter) await(ctx context.Context, q demand.Query) error {
+	for {
+		applied, changed := m.cfg.Dataplane.AppliedRevisions()
+		view := m.cfg.Dataplane.View()
+		ready := len(view.Nodes) > 0
+		for _, n := range view.Networks {
+			for _, s := range n.Services {
+				if q.Sleeping && (!s.Sleeping || applied[n.ID] < max(n.Revision, q.Revision)) && slices.Contains(q.Services, s.ID) && hasClients(n, s) {
+					ready = false
+				}
+			}
+		}
+		if ready {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return errors.New("the node has not applied the state of the services")
+		}
+	}
+}
+
+// hasClients reports whether a service can be called on a network. The revision of the mesh network need not follow its other services.
+func hasClients(n protocol.Network, s protocol.Service) bool {
+	return !n.Ingress || len(s.Ports) > 0 || label.AsksHTTP(s.Labels)
+}
+
+func (m *Meter) measure(ctx context.Context, q demand.Query) demand.Report {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	view := m.cfg.Dataplane.View()
+	m.follow(view)
+	scan := sync.OnceValue(m.scan)
+	proxies := sync.OnceValues(func() ([]map[string]web.Use, error) { return m.cfg.Proxies(ctx) })
+	report := demand.Report{}
+	for _, id := range q.Services {
+		s := m.services[id]
+		if s == nil {
+			continue
+		}
+		u, err := s.requests(proxies, q.Sleeping)
+		if s.after > 0 || s.metric == elastic.Connections {
+			err = errors.Join(err, scan())
+		}
+		if s.metric == elastic.CPU {
+			var tasks int
+			if u.CPU, tasks = m.cfg.CPU(id); tasks == 0 && s.serves {
+				err = errors.New("cannot read the cgroups of its tasks")
+			}
+		}
+		open := s.open + m.cfg.Held(id)
+		if u.Connections = u.Requests + float64(open); open > 0 || q.Sleeping && s.pending {
+			u.Idle = 0
+		}
+		u.Idle, u.Client, u.Proxied = min(u.Idle, time.Since(s.used)), s.client, s.byRequest
+		if s.metric != "" {
+			u.Busy = append(u.Busy, slices.Collect(maps.Keys(s.busy))...)
+		}
+		if (q.Review || q.Sleeping) && u.Idle >= s.after {
+			err = errors.Join(err, m.review(view, id, &u))
+		}
+		if u.Partial = err != nil; u.Partial {
+			m.warn.Do(func() {
+				m.cfg.Logger.Warn("cannot measure load, service neither sleeps nor shrinks", "service", id, "error", err)
+			})
+		}
+		report[id] = u
+	}
+	return report
+}
+
+// review adds what the running tasks of a service on this node have against its sleep.
+func (m *Meter) review(v agent.View, id string, u *demand.Use) error {
+	for _, t := range v.Tasks {
+		if t.Task.ServiceID != id || !agent.MaySleep(t) || t.Task.DesiredState != swarm.TaskStateRunning {
+			continue
+		}
+		deaf, filled, err := m.cfg.Fit(t.Task.ID)
+		if err != nil {
+			return err
+		}
+		if u.Deaf = u.Deaf || deaf; len(filled) > 0 {
+			u.Anonymous, u.Idle = strings.Join(filled, " and "), 0
+		}
+	}
+	return nil
+}

@@ -1,0 +1,291 @@
+package selftest
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/doctor/portcheck"
+	"github.com/meshd/meshd/meshd/host/machine"
+	"github.com/meshd/meshd/meshd/membership"
+	"github.com/meshd/meshd/meshd/node"
+	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay"
+)
+
+const (
+	// startTime limits the start of a trial's container, and testTime all of its tests. They are separate because tests that fail
+	// need their whole timeout, also after a slow start.
+	startTime, testTime = 10 * time.Second, 10 * time.Second
+	// tryTime is the timeout of each test.
+	tryTime = portcheck.Timeout + time.Second
+	// firstTrialPort and trialPorts are the start and size of the range from which a trial picks its published port. The range is
+	// below the ports that managers assign and below the kernel's ephemeral ports.
+	firstTrialPort, trialPorts = 20_000, 10_000
+)
+
+// TryContainer starts a short-lived container and returns what it can reach. Concurrent calls share one container.
+func (e *Examiner) TryContainer(ctx context.Context) ([]doctor.Finding, error) {
+	n := e.cfg.Node()
+	if n == nil {
+		return nil, membership.ErrNotInSwarm
+	}
+	found := e.trials.DoChan("", func() (any, error) {
+		t, err := e.trial(n)
+		if err != nil {
+			t = doctor.Trial{Error: err.Error(), Engineless: t.Engineless}
+		}
+		return t.Findings(), nil
+	})
+	select {
+	case r := <-found:
+		return r.Val.([]doctor.Finding), nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// trial starts a container, runs the tests and removes the container.
+func (e *Examiner) trial(n *node.Node) (t doctor.Trial, err error) {
+	ctx, cancel := context.WithTimeout(e.ctx, startTime)
+	defer cancel()
+	if err := e.cfg.Runner.Helpers.RemoveStale(ctx); err != nil { // left over if the daemon was killed
+		t.Engineless = errdefs.IsUnavailable(err)
+		return t, err
+	}
+	view := e.cfg.Dataplane.Snapshot()
+	port, err := trialPort(view)
+	if err != nil {
+		return t, err
+	}
+	given, err := n.Agent.Attach(ctx, protocol.AttachRequest{})
+	if err != nil {
+		return t, fmt.Errorf("get an address for it: %w", err)
+	}
+	defer given.Done()
+	program, err := os.Executable()
+	if err != nil {
+		return t, err
+	}
+	word := strings.ToLower(rand.Text()[:12])
+	spec := helper.Spec{
+		Name: helper.DoctorPrefix + word, Program: program, Args: []string{doctor.InsideCommand},
+		TaskID: given.TaskID, Network: given.Networks[0], Port: doctor.InsidePort, Published: port,
+	}
+	container, err := e.cfg.Runner.Helpers.Start(ctx, spec)
+	if err != nil {
+		return t, err
+	}
+	defer func() {
+		if cerr := container.Close(); cerr != nil {
+			e.log.Warn("cannot remove container of meshctl doctor; the next run removes it", "container", spec.Name, "error", cerr)
+		}
+	}()
+	given.Done()
+	t, err = e.runTests(n, container, spec, word)
+	t.Resolver = resolverAt(view)
+	return t, err
+}
+
+// runTests runs the tests in a started container, and the same ones on the machine. The container's port sends word.
+func (e *Examiner) runTests(n *node.Node, container *helper.Container, spec helper.Spec, word string) (t doctor.Trial, err error) {
+	ctx, cancel := context.WithTimeout(e.ctx, testTime)
+	defer cancel()
+	t.Servers = machine.NameServers()
+	t.Own = spec.Network.Addrs
+	t.Beyond, t.Restricted = e.unrestricted(externalHosts(t.Servers, spec.Network.Addrs))
+	what := doctor.ContainerTests{Own: spec.Name, Beyond: t.Beyond, Time: tryTime, Word: word}
+	if len(t.Servers) > 0 {
+		what.Outside = doctor.OutsideName()
+	}
+	t.Known = e.awaitPort(ctx, spec.TaskID) // also waits for the name, which the resolver would forward if it did not know it
+	var all errgroup.Group
+	all.Go(func() error {
+		stop := context.AfterFunc(ctx, container.Disconnect)
+		defer stop()
+		err := json.NewEncoder(container).Encode(what)
+		if err == nil {
+			err = json.NewDecoder(container).Decode(&t.Tried)
+		}
+		if err != nil {
+			return fmt.Errorf("container %s: %w", spec.Name, errors.Join(ctx.Err(), err))
+		}
+		return nil
+	})
+	all.Go(func() error {
+		tryMachine(ctx, &t)
+		return nil
+	})
+	all.Go(func() error {
+		e.tryPublished(ctx, n, &t, spec.Published, word)
+		return nil
+	})
+	err = all.Wait()
+	if ctx.Err() != nil {
+		return t, fmt.Errorf("its tests did not finish within %v", testTime)
+	}
+	t.Input, t.Forward, _ = overlay.DenyingChains() // without the chains, the advice is less specific
+	return t, err
+}
+
+// unrestricted removes the addresses in restricted ranges, where the node's own refusal would look like a response.
+func (e *Examiner) unrestricted(all []netip.Addr) (rest []netip.Addr, removed bool) {
+	rest = all
+	for _, n := range e.cfg.Dataplane.View().Networks {
+		for _, p := range n.Restricted {
+			rest = slices.DeleteFunc(rest, p.Contains)
+		}
+	}
+	return rest, len(rest) < len(all)
+}
+
+// tryMachine runs the container's tests on the machine itself, for comparison.
+func tryMachine(ctx context.Context, t *doctor.Trial) {
+	ctx, cancel := context.WithTimeout(ctx, tryTime)
+	defer cancel()
+	silent := make([]bool, len(t.Servers))
+	var all errgroup.Group
+	for i, s := range t.Servers {
+		all.Go(func() error {
+			silent[i] = doctor.CheckNameServer(ctx, s) != nil
+			return nil
+		})
+	}
+	if len(t.Beyond) > 0 {
+		var err error
+		t.Reached, err = doctor.Reach(ctx, t.Beyond)
+		t.NoWay = errors.Is(err, doctor.ErrNoWay)
+	}
+	_ = all.Wait() // always nil
+	for i, s := range t.Servers {
+		if silent[i] {
+			t.Silent = append(t.Silent, s)
+		}
+	}
+}
+
+// tryPublished connects to the container's published port from this node and from another one.
+func (e *Examiner) tryPublished(ctx context.Context, n *node.Node, t *doctor.Trial, port uint16, word string) {
+	own := n.Record().DataAddr
+	t.Published, t.Foreign = netip.AddrPortFrom(own, port), slices.Contains(n.Record().Foreign(), own)
+	if !t.Known {
+		return
+	}
+	callers := e.callers(n, word)
+	var only []netip.Addr
+	if e.cfg.PublishOn != "" {
+		if only = publishedAt(e.cfg.Dataplane.Snapshot(), port); len(only) == 0 {
+			t.Published = netip.AddrPort{}
+			return
+		}
+		if !slices.Contains(only, own) {
+			t.Published, t.Foreign, own = netip.AddrPortFrom(only[0], port), false, netip.Addr{}
+		}
+	}
+	t.Devices = otherDevices(port, only, own)
+	ctx, cancel := context.WithTimeout(ctx, tryTime)
+	defer cancel()
+	var all sync.WaitGroup
+	all.Go(func() { t.Self = errorText(doctor.Call(ctx, t.Published, word)) })
+	if own.IsValid() {
+		all.Go(func() { t.Calls = e.checkFromPeer(ctx, callers, t.Published) })
+	}
+	if len(callers) > 0 {
+		e.checkDevices(ctx, callers[0], t.Devices, word)
+	}
+	all.Wait()
+}
+
+// awaitPort waits for a view with the task's published port, and reports whether there was one in time.
+func (e *Examiner) awaitPort(ctx context.Context, task string) bool {
+	const often = 50 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, tryTime)
+	defer cancel()
+	for !e.publishes(task) {
+		if ctx.Err() != nil {
+			return false
+		}
+		tick.Sleep(ctx, often)
+	}
+	return true
+}
+
+// publishes reports whether the newest view has a published port of the task.
+func (e *Examiner) publishes(task string) bool {
+	return slices.ContainsFunc(e.cfg.Dataplane.View().Tasks, func(a protocol.Assignment) bool {
+		return a.Task.ID == task && a.Endpoint != nil && len(a.Endpoint.Ports) > 0
+	})
+}
+
+// publishedAt returns the addresses that a port is published on. It is empty if the port is published on all addresses.
+func publishedAt(v observe.View, port uint16) (out []netip.Addr) {
+	for _, s := range v.Desired.IPVS.Services {
+		if s.Key.Port == port && s.Key.VNI == v.Desired.IPVS.MeshVNI && s.Key.VIP.IsValid() && !s.Key.VIP.IsLoopback() && !s.Key.VIP.IsUnspecified() {
+			out = append(out, s.Key.VIP)
+		}
+	}
+	return out
+}
+
+// trialPort returns a port that is free in the swarm and on this machine.
+func trialPort(v observe.View) (uint16, error) {
+	for range 100 {
+		port := uint16(firstTrialPort + mathrand.IntN(trialPorts))
+		if slices.ContainsFunc(v.Desired.IPVS.Services, func(s ipvs.Service) bool { return s.Key.Port == port }) {
+			continue
+		}
+		if l, err := net.Listen("tcp", ":"+strconv.Itoa(int(port))); err == nil {
+			return port, l.Close()
+		}
+	}
+	return 0, errors.New("no port is free on this machine")
+}
+
+// resolverAt returns the address that the node's resolver listens on.
+func resolverAt(v observe.View) netip.AddrPort {
+	if len(v.Desired.DNS.Listen) == 0 {
+		return netip.AddrPort{}
+	}
+	return v.Desired.DNS.Listen[0]
+}
+
+// externalHosts returns the external hosts that a container with the addresses in from should be able to reach: this machine's default
+// gateways and name servers. It omits link-local IPv6 addresses, which containers cannot use.
+func externalHosts(servers []netip.AddrPort, from []netip.Prefix) []netip.Addr {
+	out, _ := overlay.DefaultGateways() // on error, use the name servers alone
+	for _, s := range servers {
+		if !slices.Contains(out, s.Addr()) {
+			out = append(out, s.Addr())
+		}
+	}
+	own := map[netip.Addr]bool{}
+	addrs, _ := net.InterfaceAddrs() // on error, the result may include local addresses
+	for _, a := range addrs {
+		if p, err := netip.ParsePrefix(a.String()); err == nil {
+			own[p.Addr()] = true
+		}
+	}
+	return slices.DeleteFunc(out, func(a netip.Addr) bool {
+		reachable := slices.ContainsFunc(from, func(p netip.Prefix) bool { return p.Addr().Is4() == a.Is4() })
+		return own[a] || !reachable || a.IsLoopback() || a.IsLinkLocalUnicast() && a.Is6()
+	})
+}
