@@ -101,7 +101,8 @@ func playTenants(t *testing.T, seed, variant uint64, withShop bool) (ofShop, ofB
 
 func newTenant(s *simulation, stack string, seed, variant uint64) *tenant {
 	m := s.leader().control()
-	storetest.Create(s, m.Store(), m, &store.Stack{Name: stack, Ports: []string{store.AutoPort}, Hosts: []string{"*." + stack + ".test"}})
+	ports := map[string]string{"shop": store.AutoPort, "bank": "30000-30002"}
+	storetest.Create(s, m.Store(), m, &store.Stack{Name: stack, Ports: []string{ports[stack]}, Hosts: []string{"*." + stack + ".test"}})
 	storetest.Create(s, m.Store(), m, &store.Channel{
 		ID: stack, Name: stack, URL: stack, Stack: stack, Deploys: true, Logs: true, Wait: 5 * time.Second, Interval: 10 * time.Second,
 	})
@@ -151,6 +152,13 @@ func (u *tenant) work(role access.Role, names ...string) {
 	s.UpdateConfig = &swarm.UpdateConfig{FailureAction: anyOf(u.content, swarm.UpdateFailureActionPause, swarm.UpdateFailureActionRollback)}
 	if u.content.IntN(2) == 0 {
 		s.TaskTemplate.ContainerSpec.Args = []string{text}
+	}
+	if u.shape.IntN(2) == 0 {
+		port := swarm.PortConfig{TargetPort: 80}
+		if u.stack == "bank" {
+			port.PublishedPort = uint32(30000 + len(name) - len("db")) // those that the cluster would choose first
+		}
+		s.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{port}}
 	}
 	if u.shape.IntN(2) == 0 {
 		s.Labels[label.HTTPHost], s.Labels[label.HTTPPort] = name+"."+u.stack+".test", "80"
@@ -217,7 +225,7 @@ func (u *tenant) intrude() {
 func (u *tenant) look() {
 	for _, path := range []string{
 		"/services?status=true", "/tasks", "/secrets", "/configs", "/nodes", "/mesh/volumes", report.ProblemsPath, report.GrantsPath,
-		report.PolicyPath, report.RevocationsPath, report.StacksPath + u.stack + "/history",
+		report.PolicyPath, report.PolicyPath + "/suggest?stack=" + u.stack, report.RevocationsPath, report.StacksPath + u.stack + "/history",
 	} {
 		u.get(path, nil)
 	}

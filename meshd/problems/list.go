@@ -14,6 +14,8 @@ import (
 // Limits of the list, which is in the memory and the log of every manager.
 const (
 	maxPerCheck = 200
+	// minPerStack problems of each stack are listed in any case, so that no other stack can crowd them out.
+	minPerStack = 5
 	maxEffects  = 500
 	// maxText and maxBrief are in bytes.
 	maxText, maxBrief = 1500, 200
@@ -81,11 +83,12 @@ func bounded(v *store.View, list []*store.Problem) (out []*store.Problem) {
 		check    string
 		severity store.Severity
 	}
-	count := map[group]int{}
+	count, ofStack := map[group]int{}, map[string]int{}
 	for _, listed := range []bool{true, false} {
 		for _, p := range list {
 			if g := (group{p.Check, p.Severity}); listed == (v.Problem(p.ID) != nil) {
-				if count[g]++; listed || count[g] <= maxPerCheck {
+				ofStack[p.Subject.Stack]++
+				if count[g]++; listed || count[g] <= maxPerCheck || p.Subject.Stack != "" && ofStack[p.Subject.Stack] <= minPerStack {
 					out = append(out, p)
 				}
 			}

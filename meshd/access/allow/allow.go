@@ -44,6 +44,7 @@ func (c *check) change(old *store.Service) {
 	c.spec(s)
 	c.ports(s)
 	c.names(s)
+	c.containerName(s)
 	c.image(containerOf(&s.TaskTemplate).Image)
 	for _, h := range order.Hooks(c.service) {
 		c.image(h.Image)

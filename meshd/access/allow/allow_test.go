@@ -271,3 +271,17 @@ func TestNetworksAndFiles(t *testing.T) {
 		wantRefusal(t, "a secret with a driver", File(&secret), "Driver")
 	})
 }
+
+func TestNamesOfProjects(t *testing.T) {
+	inProject := func(name string) string { return inContainer(inLabels(`"mesh.compose":"` + name + `"`)) }
+	twoStacks(t, func(v *store.View) {
+		for members, want := range map[string]string{
+			inNetwork(`"shared","Aliases":["shop-web_app-1"]`): "",
+			inNetwork(`"shared","Aliases":["shop-web_other"]`): "could take the connections",
+			inProject("prod-web"):                              "",
+			inProject("prod-db"):                               "names of another stack",
+		} {
+			wantRefusal(t, members, Service(v, "shop", nil, serviceWith(t, "shop_web_app", members)), want)
+		}
+	}, serviceWith(t, "shop-prod_db", inProject("db")))
+}

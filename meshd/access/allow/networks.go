@@ -100,7 +100,7 @@ func (c *check) names(s *swarm.ServiceSpec) {
 		}
 		for _, name := range added {
 			own := strings.EqualFold(name, s.Name) || covers(c.granted.Hosts, name) || !strings.ContainsAny(name, "._") ||
-				owner.CheckPrefix(c.v, c.stack, name) == nil
+				owner.CheckPrefix(c.v, c.stack, name) == nil || strings.EqualFold(name, c.stack+"-"+strings.TrimPrefix(s.Name, c.stack+"_")+"-1")
 			free := plainPattern.MatchString(name) && !slices.ContainsFunc(taken, func(o string) bool { return o != "*" && meet(o, name) })
 			if host, err := ParseHost(name); !own && free && err == nil && host == name {
 				c.ungranted("Aliases or Hostname", "host", name)
@@ -109,6 +109,24 @@ func (c *check) names(s *swarm.ServiceSpec) {
 					"give the service or its alias another name, without dots and underscores, or ask an admin to deploy it once", name, n.Spec.Name)
 			}
 		}
+	}
+}
+
+// containerName refuses a new name of a project's containers that those of another stack have. DNS and "docker exec" use it, and
+// shop-prod-db-1 may be of shop or of shop-prod.
+func (c *check) containerName(s *swarm.ServiceSpec) {
+	stem := func(spec *swarm.ServiceSpec) string {
+		if of := spec.TaskTemplate.ContainerSpec; label.InProject(of) {
+			return strings.ToLower(strings.TrimRight(label.ContainerNameOf(of.Labels, spec.Labels[store.StackLabel], 1), "0123456789"))
+		}
+		return ""
+	}
+	name := stem(s)
+	if name == "" || name == stem(c.before) {
+		return
+	}
+	if slices.ContainsFunc(c.v.Services(), func(o *store.Service) bool { return !c.owns(o) && stem(&o.Spec) == name }) {
+		c.refuse("its containers would have the names of another stack's: give the service another name, or a container_name")
 	}
 }
 

@@ -138,7 +138,7 @@ func (w write) operation(e store.Event, op *store.VolumeOp) error {
 	if err := Need(w.user, access.Deployer, stack, "this "+string(op.Action)); err != nil || op.Action == store.BackUpVolumes {
 		return err
 	}
-	return w.reaches("this volume", func(spec *swarm.ServiceSpec) bool { return owner.Mounts(spec, op.Volumes) })
+	return Fill(w.v, w.user, op.Volumes)
 }
 
 // record claims new volumes, and those of the changed services. It also writes their stack's grants, so that concurrent changes

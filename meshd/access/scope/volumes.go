@@ -32,6 +32,11 @@ func Volume(v *store.View, u access.User, name, nodeID string, remove bool) erro
 	return nil
 }
 
+// Fill returns an error if data that a deployer puts into volumes would reach a service that they could not deploy.
+func Fill(v *store.View, u access.User, names []string) error {
+	return write{user: u, v: v}.reaches("this volume", func(spec *swarm.ServiceSpec) bool { return owner.Mounts(spec, names) })
+}
+
 // stackOf returns the stack of an operation, or "". One that creates a volume belongs to the stack that may have its name.
 func (w write) stackOf(e store.Event, op *store.VolumeOp) string {
 	stack := owner.Of(w.v, op)

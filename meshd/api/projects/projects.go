@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/allow"
 	"github.com/meshd/meshd/meshd/access/owner"
+	"github.com/meshd/meshd/meshd/access/scope"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -106,7 +107,7 @@ func adopt(ctx context.Context, c member.Control, a project.Adoption) (any, erro
 		}
 		err := allow.Confined(tx.View, tx.Service(t.ServiceID))
 		for _, name := range a.Volumes {
-			err = cmp.Or(err, owner.CheckName(tx.View, a.Project, name))
+			err = cmp.Or(err, owner.CheckName(tx.View, a.Project, name), scope.Fill(tx.View, u, []string{name}))
 		}
 		if err != nil {
 			return err

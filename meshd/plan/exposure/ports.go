@@ -23,7 +23,8 @@ func CheckRestrictedPorts(v *store.View, spec *swarm.ServiceSpec, old *store.Ser
 		list, given := publish.List(spec.Labels, p.PublishedPort)
 		if old != nil && slices.Contains(enginePorts(v, &old.Spec), p) {
 			before, _ := publish.List(old.Spec.Labels, p.PublishedPort)
-			given = given && list != before
+			leavesProject := label.InProject(old.Spec.TaskTemplate.ContainerSpec) && !label.InProject(spec.TaskTemplate.ContainerSpec)
+			given = given && (list != before || leavesProject)
 		}
 		if given && !bindsAddresses(v, spec, old, list) && !strings.HasSuffix(list, "/0,"+publish.WithinDefault) {
 			return errdefs.ErrInvalidArgument.WithMessage(fmt.Sprintf(
