@@ -40,6 +40,7 @@ type exchange struct {
 	login   bool      // whether it is the proxy's own request to an authentication server
 
 	site        string        // the host name of the route, which may be a wildcard
+	unreached   bool          // whether it has waited for a task that did not accept the connection
 	latency     time.Duration // until the response began, or zero
 	unserved    bool          // whether there was no task or no certificate
 	refused     bool          // whether the last task refused the connection

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"syscall"
+	"time"
 
 	"golang.org/x/net/http/httpguts"
 
@@ -125,7 +126,12 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			return res, nil
 		}
 		failed, x.refused = err, errors.Is(err, syscall.ECONNREFUSED)
-		if r.Context().Err() != nil && b.frozen() && x.call != nil {
+		unreached := errors.Is(err, errDial) && !x.refused && time.Since(x.start) >= hangTime
+		switch x.unreached = x.unreached || unreached; {
+		case r.Context().Err() == nil:
+		case unreached: // clients may give up sooner than the proxy does
+			b.markFailed(x.call == nil || x.judgeTask(true))
+		case b.frozen() && x.call != nil:
 			x.judgeTask(true)
 		}
 		if r.Context().Err() != nil || x.isFinal(err) {

@@ -48,6 +48,22 @@ func TestVerdictSeesFailedCalls(t *testing.T) {
 	}
 }
 
+func TestSlowFailuresAreNoLongPolls(t *testing.T) {
+	to := &target{stats: &stats{}}
+	for i, c := range []struct {
+		status          int
+		unreached, hung bool
+	}{
+		{http.StatusBadGateway, false, false}, {http.StatusOK, true, false}, {statusClientClosed, false, true},
+		{http.StatusOK, false, false}, {statusClientClosed, false, false}, {statusClientClosed, true, true},
+	} {
+		x := &exchange{target: to, status: c.status, latency: dialTime, responded: c.status != statusClientClosed, unreached: c.unreached}
+		if got := x.hung(dialTime); got != c.hung {
+			t.Errorf("request %d: hung is %v, want %v", i, got, c.hung)
+		}
+	}
+}
+
 func TestVerdictSeesHangsButNoLongPolls(t *testing.T) {
 	p, to := &Proxy{}, &target{stats: &stats{}}
 	to.service.ID = "api"

@@ -213,10 +213,13 @@ func (x *exchange) frozen(took time.Duration) bool {
 const hangTime = 900 * time.Millisecond
 
 // hung reports whether the client gave up after a longer wait than any recent response has needed. That spares long polls, of which
-// a new task ends the abandoned ones first.
+// a new task ends the abandoned ones first. A slow error is no long poll, and neither is the wait for a connection.
 func (x *exchange) hung(took time.Duration) bool {
 	slow := &x.target.stats.slow
-	if x.responded && x.latency >= hangTime {
+	if x.unreached {
+		return x.status == statusClientClosed && !x.responded
+	}
+	if x.responded && x.latency >= hangTime && x.status < http.StatusInternalServerError {
 		before := time.Unix(slow.Swap(time.Now().Unix()), 0)
 		if slowest := &x.target.stats.slowest; time.Since(before) > recent.Span || int64(x.latency) > slowest.Load() {
 			slowest.Store(int64(min(x.latency, recent.Span)))
