@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -27,7 +28,7 @@ const (
 // CA is the cluster's certificate authority.
 type CA struct {
 	cert    *x509.Certificate
-	key     *ecdsa.PrivateKey
+	key     crypto.Signer
 	certPEM []byte
 	keyPEM  []byte
 }
@@ -81,11 +82,11 @@ func ParseCA(certPEM, keyPEM []byte) (*CA, error) {
 	if len(keyPEM) == 0 {
 		return &CA{cert: certs[0], certPEM: certPEM}, nil
 	}
-	key, err := parseKey(keyPEM)
+	key, err := parseRootKey(keyPEM)
 	if err != nil {
 		return nil, err
 	}
-	if !key.PublicKey.Equal(certs[0].PublicKey) {
+	if public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool }); !ok || !public.Equal(certs[0].PublicKey) {
 		return nil, errors.New("certs: the root key does not belong to the root certificate")
 	}
 	return &CA{cert: certs[0], key: key, certPEM: certPEM, keyPEM: keyPEM}, nil
@@ -93,6 +94,9 @@ func ParseCA(certPEM, keyPEM []byte) (*CA, error) {
 
 // HasKey reports whether this CA can sign.
 func (c *CA) HasKey() bool { return c.key != nil }
+
+// HasRSAKey reports whether this CA signs with RSA.
+func (c *CA) HasRSAKey() bool { return c.HasKey() && c.cert.PublicKeyAlgorithm == x509.RSA }
 
 // NotAfter returns when the root certificate expires.
 func (c *CA) NotAfter() time.Time { return c.cert.NotAfter }

@@ -1,7 +1,7 @@
 // Package certs contains the cluster's certificate authority, the certificates of its
 // nodes, the join tokens, and the keys that encrypt the data of managers.
 //
-// A cluster has one root certificate (ECDSA P-256, self-signed). The certificate of a
+// A cluster has one root certificate (by default ECDSA P-256, self-signed). The certificate of a
 // node contains its ID (CN), its role (OU) and the ID of the cluster (O). All connections
 // between nodes use TLS 1.3, and both sides check all three values. A machine that joins
 // does not know the root yet, but its token contains the digest of the root. The server

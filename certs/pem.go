@@ -1,8 +1,10 @@
 package certs
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
+	"crypto/rsa"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -13,6 +15,7 @@ const (
 	blockCert    = "CERTIFICATE"
 	blockKey     = "PRIVATE KEY"
 	blockECKey   = "EC PRIVATE KEY" // as written by openssl
+	blockRSAKey  = "RSA PRIVATE KEY"
 	blockRequest = "CERTIFICATE REQUEST"
 	// chainHeader marks the intermediate certificates in a node's file.
 	chainHeader, chainValue = "Use", "chain"
@@ -24,6 +27,7 @@ const (
 	maxPEMSize = 64 << 10
 	// maxRequestSize limits the size of certificate requests, which any client may send. A request takes 400 bytes.
 	maxRequestSize = 4 << 10
+	minRSABits     = 2048
 )
 
 func encodeCert(der []byte) []byte {
@@ -91,25 +95,50 @@ func parseCerts(text []byte) ([]*x509.Certificate, error) {
 	return out, nil
 }
 
+// parseKey parses the key of a node.
 func parseKey(text []byte) (*ecdsa.PrivateKey, error) {
+	k, err := firstKey(text)
+	if key, ok := k.(*ecdsa.PrivateKey); ok || err != nil {
+		return key, err
+	}
+	return nil, fmt.Errorf("certs: key is %T, want ECDSA", k)
+}
+
+// parseRootKey accepts the same keys as Docker.
+func parseRootKey(text []byte) (crypto.Signer, error) {
+	k, err := firstKey(text)
+	if err != nil {
+		return nil, err
+	}
+	switch key := k.(type) {
+	case *ecdsa.PrivateKey:
+		return key, nil
+	case *rsa.PrivateKey:
+		if key.N.BitLen() >= minRSABits {
+			return key, nil
+		}
+	}
+	return nil, fmt.Errorf("certs: the root key must be ECDSA, or RSA with at least %d bits", minRSABits)
+}
+
+func firstKey(text []byte) (key any, err error) {
 	for len(text) <= maxPEMSize {
 		var b *pem.Block
 		if b, text = pem.Decode(text); b == nil {
 			break
 		}
-		if b.Type == blockECKey {
-			return x509.ParseECPrivateKey(b.Bytes)
-		}
-		if b.Type != blockKey {
+		switch b.Type {
+		case blockECKey:
+			key, err = x509.ParseECPrivateKey(b.Bytes)
+		case blockRSAKey:
+			key, err = x509.ParsePKCS1PrivateKey(b.Bytes)
+		case blockKey:
+			key, err = x509.ParsePKCS8PrivateKey(b.Bytes)
+		default:
 			continue
 		}
-		k, err := x509.ParsePKCS8PrivateKey(b.Bytes)
 		if err != nil {
 			return nil, fmt.Errorf("certs: parse key: %w", err)
-		}
-		key, ok := k.(*ecdsa.PrivateKey)
-		if !ok {
-			return nil, fmt.Errorf("certs: key is %T, want ECDSA", k)
 		}
 		return key, nil
 	}

@@ -24,6 +24,9 @@ var (
 	VolumeOps     = Feature{Plugin: "volume-operations"} // moves, backups and restores, which need access to the engine's files
 )
 
+// RSARoot says that a node can sign with the RSA key of a root. It came with Compose.
+var RSARoot = Compose
+
 // Features that follow from the capability of a node.
 var (
 	EarlyPrepare  = Feature{Level: 2} // a task is prepared while the one that it replaces still runs
