@@ -26,7 +26,7 @@ import (
 
 // Init implements api.Node. It creates a new cluster with this node as its first manager.
 func (m *Membership) Init(ctx context.Context, r swarm.InitRequest) (string, error) {
-	if r.ForceNewCluster {
+	if r.ForceNewCluster && m.Status().State != swarm.LocalNodeStateInactive {
 		return m.recoverCluster(ctx, r)
 	}
 	release, err := m.begin(false)
@@ -92,6 +92,9 @@ func (m *Membership) Init(ctx context.Context, r swarm.InitRequest) (string, err
 		return "", errors.Join(err, m.drop(n))
 	}
 	m.log.Info("swarm created", "cluster", rec.ClusterID, "node", rec.NodeID, "address", rec.AdvertiseAddr)
+	if n.AwaitRegistration(ctx); r.ForceNewCluster {
+		warnings = append(warnings, "this node had no swarm to recover, so --force-new-cluster has created an empty one")
+	}
 	m.warn(slices.Concat(warnings, portWarnings(rec, use), addressWarnings(rec, netip.Addr{})))
 	return rec.NodeID, nil
 }

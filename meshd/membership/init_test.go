@@ -66,10 +66,10 @@ func TestSettingsOfInitAndJoin(t *testing.T) {
 	if got := n.IPAMOptions.Configs[0].Subnet; got.Bits() != 26 || !got.Overlaps(r.DefaultAddrPool[0]) {
 		t.Errorf("the subnet is %v, want a /26 of the pool", got)
 	}
-	for want, locked := range []bool{false, true} {
-		_, err := m.Init(t.Context(), swarm.InitRequest{ForceNewCluster: true, SubnetSize: 24, AutoLockManagers: locked})
+	for want, port := range []uint32{0, 4800} {
+		_, err := m.Init(t.Context(), swarm.InitRequest{ForceNewCluster: true, SubnetSize: 24, DataPathPort: port})
 		if got := m.Status().Warnings; err != nil || len(got) != want {
-			t.Errorf("recovery with autolock %v: %v and the warnings %q, want %d", locked, err, got, want)
+			t.Errorf("recovery with the port %v: %v and the warnings %q, want %d", port, err, got, want)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/internal/durable"
+	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -25,6 +26,11 @@ func (m *Membership) Leave(ctx context.Context, force bool) error {
 	}
 	defer release()
 	n, failure := m.state()
+	used := m.cfg.Ports
+	if n != nil {
+		used = n.Record().Ports(n.Ports())
+	}
+	awaitClosed := machine.WatchTunnels(used.DataPath, used.WireGuard, used.WireGuard+1)
 	if n == nil { // the state on disk is locked or could not be resumed
 		if err := m.mayErase(failure); err != nil && !force {
 			return err
@@ -34,6 +40,7 @@ func (m *Membership) Leave(ctx context.Context, force bool) error {
 		}
 		m.reportLeaving(ctx, failure)
 		m.cfg.Dataplane.Leave()
+		defer awaitClosed(ctx)
 		return errors.Join(m.cfg.Engine.RemoveAll(ctx), m.forget())
 	}
 	if err := n.Leave(ctx, force); err != nil && !force {
@@ -47,6 +54,7 @@ func (m *Membership) Leave(ctx context.Context, force bool) error {
 		return err
 	}
 	m.removeTasks(ctx)
+	awaitClosed(ctx)
 	m.log.Info("left swarm", "node", n.Record().NodeID)
 	return nil
 }

@@ -1,10 +1,14 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"slices"
+	"time"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -31,5 +35,21 @@ func (n *Node) announceKeys(ctx context.Context, told []wireguard.PublicKey) err
 			return ctx.Err()
 		case <-changed:
 		}
+	}
+}
+
+// AwaitRegistration waits for some seconds until a new manager has stored its keys and its trust. Each changes the version of the node,
+// which would fail a client's first update of it.
+func (n *Node) AwaitRegistration(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	for done := false; !done && tick.Sleep(ctx, 20*time.Millisecond); {
+		applied, _ := n.cfg.Dataplane.AppliedRevisions() // the first view creates the keys
+		keys, id := n.encryptionKeys(), n.Record().NodeID
+		n.Manager.Store().View(func(v *store.View) {
+			own := v.Node(id)
+			done = len(applied) > 0 && own != nil && own.Description.TLSInfo.TrustRoot != "" &&
+				slices.EqualFunc(own.Keys, keys, func(a store.EncryptionKey, b protocol.EncryptionKey) bool { return bytes.Equal(a.Key, b.Key) })
+		})
 	}
 }

@@ -3,7 +3,6 @@ package admission
 import (
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -46,8 +45,8 @@ func SpecWarnings(s swarm.Spec) (out []string) {
 // RecoveryWarnings returns warnings about the fields that have no effect together with ForceNewCluster.
 func RecoveryWarnings(r swarm.InitRequest) (out []string) {
 	pools, _ := addrPool(r)
-	if len(pools) > 0 || r.DataPathPort != 0 || r.AutoLockManagers || r.Availability != "" || !reflect.DeepEqual(withDefaults(r.Spec), withDefaults(swarm.Spec{})) {
-		out = append(out, "--force-new-cluster keeps the settings of the swarm and of this node, and ignores new ones; use docker swarm update and docker node update")
+	if len(pools) > 0 || r.DataPathPort != 0 || r.Availability != "" {
+		out = append(out, "--force-new-cluster keeps the address pools, the data path port and this node's availability, and ignores new ones")
 	}
 	if r.AdvertiseAddr == "" && r.DataPathAddr != "" {
 		out = append(out, "--force-new-cluster ignores --data-path-addr without --advertise-addr")

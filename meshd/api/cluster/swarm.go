@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
-	"reflect"
-	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -19,12 +16,8 @@ import (
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
-	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 func (h *Handlers) swarmInspect(w http.ResponseWriter, _ *http.Request, c member.Control) error {
@@ -49,9 +42,24 @@ func (h *Handlers) swarmInit(w http.ResponseWriter, r *http.Request) error {
 	if err := spec.ValidateInit(req); err != nil {
 		return err
 	}
+	before, recovers := h.Node.Manager()
+	if recovers { // a recovery cannot be undone, so its settings are tried first
+		draft := before.Store().Draft()
+		if err := addSettings(r.Context(), draft, draft.Local(), req); err != nil {
+			return err
+		}
+	}
 	id, err := h.Node.Init(r.Context(), req)
 	if err != nil {
 		return err
+	}
+	if recovers {
+		apply := func(_ http.ResponseWriter, r *http.Request, c member.Control) error {
+			return addSettings(r.Context(), c.Store(), c, req)
+		}
+		if err := member.OnManager(h.Node, apply)(w, r); err != nil {
+			return fault.New(fault.Of(err).Status, "the swarm was recovered, but with its earlier settings: %v", err)
+		}
 	}
 	wire.Reply(w, http.StatusOK, id)
 	return nil
@@ -135,98 +143,6 @@ func leaveWarning(rest consensus.Rest, err error) string {
 	}
 	return fmt.Sprintf("Removing this node leaves %d managers out of %d. Without a Raft quorum your swarm will be inaccessible. ",
 		rest.Voters-len(rest.Silent), rest.Voters+1) + tail
-}
-
-func (h *Handlers) swarmUpdate(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	base, err := wire.BaseVersion(r)
-	if err != nil {
-		return err
-	}
-	var want swarm.Spec
-	if err := wire.DecodeBody(w, r, &want); err != nil {
-		return err
-	}
-	if err := spec.ValidateSwarm(want); err != nil {
-		return err
-	}
-	rotate := map[string]bool{}
-	for _, key := range []string{"rotateManagerUnlockKey", "rotateWorkerToken", "rotateManagerToken"} {
-		if rotate[key], err = wire.ParseBool(r, key); err != nil {
-			return err
-		}
-	}
-	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
-		old := tx.Cluster()
-		if old == nil || !tx.Current(old, base) {
-			return store.ErrSequence
-		}
-		if !reflect.DeepEqual(old.Spec.TaskDefaults, want.TaskDefaults) { // earlier versions accepted invalid defaults
-			if err := spec.ValidateTaskDefaults(want.TaskDefaults); err != nil {
-				return err
-			}
-		}
-		if err := spec.CheckSwarmLimits(tx.View, want); err != nil {
-			return err
-		}
-		if err := spec.CheckBinding(tx.View, want.Labels); err != nil {
-			return err
-		}
-		if err := volumes.CheckSwarmLabel(tx.View, want.Labels); err != nil {
-			return err
-		}
-		labels, err := netpolicy.AdmitSwarm(tx.View, want.Labels)
-		if err := cmp.Or(err, spec.CheckLabels("Labels", labels)); err != nil {
-			return err
-		}
-		next, spec := *old, want
-		spec.Labels = labels
-		spec.CAConfig.ExternalCAs = admission.FillRootCerts(old.Spec.CAConfig.ExternalCAs, spec.CAConfig.ExternalCAs, old.RootCert)
-		next.Spec = mergeSwarmSpec(old.Spec, spec)
-		next.PinsVolumes = old.PinsVolumes || volumes.RequireHome(&next) // also for clients that drop the labels
-		next.HeartbeatSet = old.HeartbeatSet || spec.Dispatcher.HeartbeatPeriod != 0
-		next.Spec.CAConfig.ForceRotate = old.Spec.CAConfig.ForceRotate
-		if err := admission.RotateRoot(&next, spec.CAConfig); err != nil {
-			return err
-		}
-		admission.SetLock(&next, rotate["rotateManagerUnlockKey"])
-		if rotate["rotateWorkerToken"] {
-			next.JoinTokens.Worker = rotateToken(old.JoinTokens.Worker)
-		}
-		if rotate["rotateManagerToken"] {
-			next.JoinTokens.Manager = rotateToken(old.JoinTokens.Manager)
-		}
-		tx.Update(&next)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return wire.ReplyOK(w)
-}
-
-// rotateToken returns a join token (SWMTKN-1-<CA digest>-<secret>) with a new secret. The secret has the format
-// of an object's ID, with 128 random bits.
-func rotateToken(token string) string {
-	return token[:strings.LastIndex(token, "-")+1] + store.NewID()
-}
-
-// mergeSwarmSpec returns spec with the values of old in fields that clients cannot change, and in those where
-// zero means "unchanged".
-func mergeSwarmSpec(old, spec swarm.Spec) swarm.Spec {
-	spec.Name = old.Name
-	for _, l := range []string{label.LogLimit, label.BackupPassword} { // some clients drop the labels
-		if value := cmp.Or(spec.Labels[l], old.Labels[l]); value != "" {
-			spec.Labels[l] = value
-		}
-	}
-	spec.Raft.ElectionTick = cmp.Or(spec.Raft.ElectionTick, old.Raft.ElectionTick)
-	spec.Raft.HeartbeatTick = cmp.Or(spec.Raft.HeartbeatTick, old.Raft.HeartbeatTick)
-	spec.CAConfig.NodeCertExpiry = cmp.Or(spec.CAConfig.NodeCertExpiry, old.CAConfig.NodeCertExpiry)
-	spec.Dispatcher.HeartbeatPeriod = cmp.Or(spec.Dispatcher.HeartbeatPeriod, old.Dispatcher.HeartbeatPeriod)
-	if spec.Orchestration.TaskHistoryRetentionLimit == nil {
-		spec.Orchestration.TaskHistoryRetentionLimit = old.Orchestration.TaskHistoryRetentionLimit
-	}
-	return spec
 }
 
 func (h *Handlers) swarmUnlockKey(w http.ResponseWriter, _ *http.Request, c member.Control) error {

@@ -2,15 +2,18 @@ package machine
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/overlay"
@@ -94,4 +97,20 @@ func HolderOf(network string, port uint16) string {
 		}
 	}
 	return observe.ProcessOf(sockets[i])
+}
+
+// WatchTunnels notes the UDP ports of meshd's devices. The result waits for some seconds until they are free. The kernel closes such a
+// socket a moment after its device is gone, and meanwhile it looks like that of another program.
+func WatchTunnels(ports ...uint16) (awaitClosed func(context.Context)) {
+	ports = slices.DeleteFunc(ports, func(port uint16) bool { _, own := overlay.DeviceOnPort(port); return !own })
+	noted := func(s observe.Socket) bool { return s.Protocol == ipvs.UDP && slices.Contains(ports, s.Addr.Port()) }
+	return func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // the devices stay while a container that is no task uses them
+		defer cancel()
+		for len(ports) > 0 {
+			if sockets, _ := observe.Sockets(); !slices.ContainsFunc(sockets, noted) || !tick.Sleep(ctx, 20*time.Millisecond) {
+				return
+			}
+		}
+	}
 }
