@@ -9,6 +9,7 @@ import (
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli/compose/convert"
+	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
@@ -22,10 +23,15 @@ const (
 	removalPatience = 3 * time.Minute
 )
 
-// AwaitRemoval calls remove, and then waits until the containers of the stack's removed services are gone.
+// AwaitRemoval calls remove, and then waits until the containers of the stack's removed services are gone, and its removed networks.
 func (s Stack) AwaitRemoval(ctx context.Context, remove func() error) error {
 	tasks := map[string]swarm.Task{}
 	if err := s.addTasks(ctx, tasks); err != nil { // managers forget a task before its node has removed the container
+		return err
+	}
+	inStack := client.NetworkListOptions{Filters: client.Filters{}.Add("label", convert.LabelNamespace+"="+s.Name)}
+	networks, err := s.CLI.Client().NetworkList(ctx, inStack)
+	if err != nil {
 		return err
 	}
 	if err := remove(); err != nil {
@@ -49,7 +55,13 @@ func (s Stack) AwaitRemoval(ctx context.Context, remove func() error) error {
 			return fmt.Errorf("wait for the containers of %s: %w", s.Name, err)
 		}
 	}
-	return nil
+	kept, err := s.CLI.Client().NetworkList(ctx, inStack)
+	for _, n := range networks.Items {
+		if err == nil && !slices.ContainsFunc(kept.Items, func(k network.Summary) bool { return k.ID == n.ID }) {
+			_, _ = s.CLI.Client().NetworkRemove(ctx, n.ID, client.NetworkRemoveOptions{}) // "not found" comes when the engine's copy is gone
+		}
+	}
+	return err
 }
 
 // addTasks adds the tasks of the stack. The API's filter would miss those of removed services.

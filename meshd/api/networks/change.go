@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/fault"
@@ -172,6 +174,9 @@ func removeUnallocated(ctx context.Context, c member.Control, id, reason string)
 func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 	ref := r.PathValue("id")
 	n, err := member.Network(r.Context(), h.Node, ref)
+	if n == nil { // "meshctl compose down" repeats its request when the tasks are gone
+		h.awaitPruned(r.Context(), ref)
+	}
 	if n == nil && access.UserOf(r.Context()).Restricted() {
 		return cmp.Or[error](err, fault.NotFound("network", ref))
 	}
@@ -198,6 +203,7 @@ func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 	}
 	return member.OnManager(h.Node, func(w http.ResponseWriter, r *http.Request, c member.Control) error {
 		awaitDetached(r.Context(), c.Store(), n.ID)
+		var stopping bool // "docker stack rm" does not wait for its tasks
 		err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
 			n := tx.Network(n.ID)
 			if n == nil {
@@ -210,14 +216,32 @@ func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 			} else if err := checkUnused(tx.View, n, servicesByNetwork(tx.View)); err != nil {
 				return err
 			}
+			stopping = slices.ContainsFunc(tx.TasksOnNetwork(n.ID), func(t *store.Task) bool { return !tasklife.Ended(t) })
 			tx.Remove(n)
 			return nil
 		})
+		if err == nil && !stopping && !c.Store().IsDraft() {
+			h.awaitPruned(r.Context(), n.ID)
+		}
 		if err == nil {
 			w.WriteHeader(http.StatusNoContent)
 		}
 		return err
 	})(w, r)
+}
+
+// awaitPruned waits for some seconds until this node's engine has no copy of a removed network. Until then, the engine refuses a network
+// of its own with that name. A stopped container keeps the copy.
+func (h *Handlers) awaitPruned(ctx context.Context, id string) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	query := url.Values{"filters": {wire.Filters{"label": {netopt.Network + "=" + id}}.Encode()}}
+	for {
+		var copies []struct{}
+		if h.Engine.Get(ctx, "/networks?"+query.Encode(), &copies) != nil || len(copies) == 0 || !tick.Sleep(ctx, 50*time.Millisecond) {
+			return
+		}
+	}
 }
 
 // detachTimeout limits how long awaitDetached waits.

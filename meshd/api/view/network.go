@@ -35,7 +35,7 @@ func Network(n *store.Network) network.Network {
 	if n.Spec.ConfigFrom != nil {
 		out.ConfigFrom = *n.Spec.ConfigFrom
 	}
-	if n.VNI != 0 {
+	if n.VNI != 0 && out.Options[OptionVNIs] == "" { // Ansible recreates a network whose options read back changed
 		out.Options[OptionVNIs] = strconv.FormatUint(uint64(n.VNI), 10)
 	}
 	ipam := n.IPAMOptions
