@@ -18,9 +18,13 @@ import (
 // composeKeys lists the keys of a service that only "compose up" gives an effect.
 var composeKeys = []string{"container_name", "devices", "gpus", "links", "network_mode", "privileged", "shm_size", "volumes_from"}
 
-// printDifferences says where "stack deploy" reads the files differently from Compose.
+// printDifferences says where "stack deploy" reads the files differently from Docker's command, and from Compose.
 func (r *stackConfig) printDifferences(w io.Writer) {
 	s, all := r.source, r.differences
+	if s.fallback != nil {
+		fmt.Fprintf(w, "Note: reading the Compose Specification instead of the format of \"docker stack\" (%.200s). "+
+			"It has other rules for merging files, for && in commands and for ranges of ports.\n", terminal.Printable(s.fallback.Error()))
+	}
 	if len(s.onlyInDotEnv()) > 0 {
 		all = append(all, "does not read .env")
 	}

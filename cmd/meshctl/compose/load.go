@@ -42,6 +42,8 @@ type composeSource struct {
 	files map[string]func() ([]byte, error)
 	// dockerErr is the error of Docker's loader.
 	dockerErr error
+	// fallback says why the other loader has read the files, or is nil.
+	fallback error
 }
 
 // read reads all files. If there are none, Docker's command reports the error.
@@ -84,7 +86,7 @@ func (s *composeSource) load(ctx context.Context) (*stackConfig, error) {
 		}
 		return r, nil
 	}
-	if !errors.Is(err, errLosesKeys) {
+	if s.fallback = err; !errors.Is(err, errLosesKeys) {
 		s.dockerErr = err
 	}
 	return s.convertProject(ctx)
