@@ -344,7 +344,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	calls.HandleFunc("GET "+recent.Path, d.proxy.ServeRecent)
 	calls.Handle(disk.OrderPath, d.disk)
 	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.Puller.KeepImage))
-	for _, path := range []string{"check", "flows", "trace", "doctor", "try", "activity", "volumes", "containers"} {
+	for _, path := range []string{"check", "flows", "trace", "doctor", "try", "activity", "volumes", "containers", "bundle"} {
 		calls.Handle("GET "+report.NetPath+path, d.api)
 	}
 	calls.Handle("POST "+demand.NodePath, rpc.Handler(d.meter.Report))

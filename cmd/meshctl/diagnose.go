@@ -15,6 +15,7 @@ import (
 
 func doctorCommand(dockerCLI command.Cli) *cobra.Command {
 	o := diagnose.DoctorOptions{WithoutDaemon: examineMachine}
+	var bundle string
 	cmd := &cobra.Command{
 		Use:   "doctor [OPTIONS]",
 		Short: "Check this machine and the cluster, and suggest a solution for each problem",
@@ -25,6 +26,9 @@ func doctorCommand(dockerCLI command.Cli) *cobra.Command {
 			"a swarm or meshd, only checks itself. The exit status is 1 if there is a problem.",
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("bundle") {
+				return diagnose.Bundle(cmd.Context(), dockerCLI.Out(), meshapi.New(dockerCLI.Client()), bundle)
+			}
 			return diagnose.Doctor(cmd.Context(), dockerCLI, o)
 		},
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -32,6 +36,7 @@ func doctorCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().StringVar(&o.Format, "format", "pretty", `"pretty" or "json"`)
 	cmd.Flags().BoolVarP(&o.All, "all", "a", false, "Also show passed checks")
 	cmd.Flags().BoolVar(&o.Everywhere, "try-all", false, "Start a container on every node, not only on some of a large cluster")
+	cmd.Flags().StringVar(&bundle, "bundle", "", "Write the evidence for a bug report to a new `FILE.tar.gz` instead")
 	return cmd
 }
 

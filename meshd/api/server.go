@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/backups"
 	"github.com/meshd/meshd/meshd/api/builds"
+	"github.com/meshd/meshd/meshd/api/bundle"
 	"github.com/meshd/meshd/meshd/api/channels"
 	"github.com/meshd/meshd/meshd/api/cluster"
 	"github.com/meshd/meshd/meshd/api/containers"
@@ -193,6 +194,7 @@ func New(c Config) *Server {
 		(&doctor.Handlers{Node: c.Node, Examiner: c.Examiner, WhySilent: c.WhySilent, TryContainer: c.TryContainer, Proxy: proxy, Ports: ports}).Routes(),
 		(&policies.Handlers{Node: c.Node, Record: c.Record, Queue: queue}).Routes(),
 		(&backups.Handlers{Node: c.Node, Version: c.Version}).Routes(),
+		bundle.Handlers{Node: c.Node, Version: c.Version, View: c.View, Route: s.route}.Routes(),
 		proxy.Routes(),
 		dashboard.New(c.Node, c.Version).Routes(),
 	)
