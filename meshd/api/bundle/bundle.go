@@ -83,10 +83,13 @@ func (h Handlers) cluster(ctx context.Context) report.Bundle {
 	events, _, _ := c.Journal().After(0)
 	p.encode("events.json", events)
 	leader, _ := c.Leader()
-	lists := map[string][]any{}
+	lists, managers := map[string][]any{}, h.Node.Status().Managers
 	c.Store().View(func(v *store.View) {
 		if v.Cluster() == nil {
 			p.Missing = append(p.Missing, "its state and the other nodes: this manager has had no quorum since its start")
+			for _, m := range managers {
+				p.Nodes[m.NodeID] = cmp.Or(p.Nodes[m.NodeID], m.Addr)
+			}
 			return
 		}
 		p.encode("swarm.json", map[string]any{"Swarm": view.Swarm(v.Cluster()).ClusterInfo, "Level": v.Level()})
@@ -100,7 +103,7 @@ func (h Handlers) cluster(ctx context.Context) report.Bundle {
 			lists["tasks"] = append(lists["tasks"], t)
 		}
 		for _, n := range v.Networks() {
-			lists["networks"] = append(lists["networks"], view.Network(n))
+			lists["networks"] = append(lists["networks"], n)
 		}
 		for _, o := range v.Volumes() {
 			lists["volumes"] = append(lists["volumes"], o)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -20,6 +21,10 @@ var (
 	// quotedOutput matches a message from the point where it quotes what a task has printed.
 	quotedOutput = regexp.MustCompile(`(?s)(` + regexp.QuoteMeta(agent.ErrUnhealthy.Error()) + `|` + tasklife.NeverHealthy + `|` +
 		regexp.QuoteMeta(label.BackupBefore) + `|\boutput)(: exit code \d+)?[:,] .*`)
+	// quotedCommand matches a whole command that the runtime has taken for the name of a program.
+	quotedCommand = regexp.MustCompile(`(?s)(exec: \\*"[^\s"\\=]*)([\s=]|\\+[nt]).*`)
+	// keys may be in the query of a URL, and in the rules of Traefik.
+	keys = regexp.MustCompile(`(\?[\w.-]+=)\S+|\b((?:Header|Query)\w*\().*`)
 	// swarmToken matches join tokens and unlock keys.
 	swarmToken = regexp.MustCompile(`SWM(TKN|KEY)-[\w+/=-]+`)
 	// The values of other labels are hidden, and so are those that have commands.
@@ -36,9 +41,14 @@ type privateValues struct{ values, names []string }
 func (p *privateValues) add(values ...string) {
 	for _, v := range values {
 		if v = strings.TrimSpace(v); len(v) >= minPrivate {
-			p.values = append(p.values, v)
+			p.values = append(p.values, v, escaped(v), escaped(escaped(v))) // in an error, and that in the log
 		}
 	}
+}
+
+func escaped(text string) string {
+	quoted := strconv.Quote(text)
+	return quoted[1 : len(quoted)-1]
 }
 
 func (p *privateValues) addTemplate(service string, t *swarm.TaskSpec) {
@@ -87,6 +97,8 @@ type scrubber struct{ values *strings.Replacer }
 
 func (s scrubber) message(text string) string {
 	text = quotedOutput.ReplaceAllString(text, "$1$2 "+redact.Hidden)
+	text = quotedCommand.ReplaceAllString(text, "$1 "+redact.Hidden+`": no such program`)
+	text = keys.ReplaceAllString(text, "$1$2"+redact.Hidden)
 	return redact.Text(swarmToken.ReplaceAllString(s.values.Replace(text), redact.Hidden))
 }
 

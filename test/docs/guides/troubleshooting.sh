@@ -4,6 +4,7 @@ image=registry.example.com/shop/api:1.0
 create() { docker service create --detach --name "$@" >/dev/null; }
 
 await run-the-doctor
+follow report-a-bug
 
 docker network create --driver overlay back >/dev/null
 create api --network back "$image"
