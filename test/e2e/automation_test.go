@@ -37,7 +37,10 @@ func TestAutomation(t *testing.T) {
 		{"echo x | docker secret create x -", "docker secret rm x"},
 		{"echo x | docker config create x -", "docker config rm x"},
 		{"docker volume create data", "docker volume rm data"},
-		{"docker service create -d --no-resolve-image --name x -p 8080:8080 " + image, "docker service rm x"},
+		{
+			"docker network create -d overlay x; meshctl service create -q --update-monitor 1ms --name x --network x -p 8080:8080 " + image,
+			"docker service rm x; docker network rm x; docker network create x; docker network rm x",
+		},
 		{
 			"docker network create -d overlay --attachable --subnet 10.90.0.0/24 x; docker run --rm --net x " + image + " sample show /etc/hosts",
 			"docker network rm x; docker network create x; docker network rm x",

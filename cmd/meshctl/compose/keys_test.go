@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -39,7 +40,8 @@ func TestServiceKeysAreSupportedOrReported(t *testing.T) {
 	old, specification, _ := strings.Cut(string(table), "# Then what only")
 	all, warning := deployedText(t, dir, checkKeys(t, dir, old))
 	other, otherWarning := deployedText(t, dir, checkKeys(t, dir, old)+"name: shop\n")
-	if diff := cmp.Diff(values(all), values(other)); diff != "" || warning != otherWarning {
+	note := regexp.MustCompile(`Note: reading the Compose Specification.*\bname\b.*\n`).FindString(otherWarning)
+	if diff := cmp.Diff(values(all), values(other)); diff != "" || note == "" || warning != strings.Replace(otherWarning, note, "", 1) {
 		t.Errorf("the readers differ: %q, %q\n%s", warning, otherWarning, diff)
 	}
 	checkKeys(t, dir, specification)

@@ -61,6 +61,11 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	if c, ok := member.ManagerOf(r.Context(), h.Node); ok && c.Store().IsDraft() { // the engine would create it for real
 		return fault.New(http.StatusForbidden, "The network %s cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver.", kind.Name)
 	}
+	if _, manager := h.Node.Manager(); manager { // the tasks on a removed network of this name may still be stopping
+		if old, err := h.Engine.Network(r.Context(), kind.Name); err == nil && old.Name == kind.Name && old.Labels[netopt.Network] != "" {
+			h.awaitPruned(r.Context(), old.Labels[netopt.Network], 6*pruneTimeout)
+		}
+	}
 	if body, err = h.Engine.NetworkForEngine(r, body); err != nil {
 		return err
 	}
@@ -175,7 +180,7 @@ func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 	ref := r.PathValue("id")
 	n, err := member.Network(r.Context(), h.Node, ref)
 	if n == nil { // "meshctl compose down" repeats its request when the tasks are gone
-		h.awaitPruned(r.Context(), ref)
+		h.awaitPruned(r.Context(), ref, pruneTimeout)
 	}
 	if n == nil && access.UserOf(r.Context()).Restricted() {
 		return cmp.Or[error](err, fault.NotFound("network", ref))
@@ -221,7 +226,7 @@ func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 			return nil
 		})
 		if err == nil && !stopping && !c.Store().IsDraft() {
-			h.awaitPruned(r.Context(), n.ID)
+			h.awaitPruned(r.Context(), n.ID, pruneTimeout)
 		}
 		if err == nil {
 			w.WriteHeader(http.StatusNoContent)
@@ -230,10 +235,12 @@ func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 	})(w, r)
 }
 
-// awaitPruned waits for some seconds until this node's engine has no copy of a removed network. Until then, the engine refuses a network
+const pruneTimeout = 5 * time.Second
+
+// awaitPruned waits until this node's engine has no copy of a removed network. Until then, the engine refuses a network
 // of its own with that name. A stopped container keeps the copy.
-func (h *Handlers) awaitPruned(ctx context.Context, id string) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+func (h *Handlers) awaitPruned(ctx context.Context, id string, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	query := url.Values{"filters": {wire.Filters{"label": {netopt.Network + "=" + id}}.Encode()}}
 	for {
