@@ -13,8 +13,9 @@ import (
 // transcript has what somebody has received, without times and IDs.
 type transcript []string
 
-// incidental matches times, IDs, versions, and the addresses that the cluster assigns.
-var incidental = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z|\b\w{25,26}\b|\b[0-9a-f]{12}\b|version=\d+|\b10(\.\d+){3}\b`)
+// incidental matches times, IDs, versions, and the addresses and ports that the cluster assigns. Those up to 30002 are granted.
+var incidental = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z|\b\w{25,26}\b|\b[0-9a-f]{12}\b|version=\d+|\b10(\.\d+){3}\b|` +
+	`\b300(0[3-9]|[1-9]\d)\b`)
 
 // incidentalFields have versions, and the cluster's own keys.
 var incidentalFields = []string{"Version", "TLSInfo"}
@@ -63,9 +64,6 @@ func (tr transcript) compare(t *testing.T, other transcript, what string) {
 				a, b = a[1:], b[1:]
 			}
 			t.Errorf("%s, in entry %d, %s:\n%q\n%q", what, i, title, a[:min(len(a), 4)], b[:min(len(b), 4)])
-			if testing.Verbose() {
-				t.Logf("one run:\n%q\nthe other:\n%q", tr[max(i-6, 0):i+1], other[i])
-			}
 			return
 		}
 	}

@@ -36,7 +36,7 @@ func doctorCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().StringVar(&o.Format, "format", "pretty", `"pretty" or "json"`)
 	cmd.Flags().BoolVarP(&o.All, "all", "a", false, "Also show passed checks")
 	cmd.Flags().BoolVar(&o.Everywhere, "try-all", false, "Start a container on every node, not only on some of a large cluster")
-	cmd.Flags().StringVar(&bundle, "bundle", "", "Write the evidence for a bug report to a new `FILE.tar.gz` instead")
+	cmd.Flags().StringVar(&bundle, "bundle", "", "Write the evidence for a bug report to a new .tar.gz `file` instead")
 	return cmd
 }
 

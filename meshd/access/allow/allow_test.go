@@ -80,6 +80,7 @@ func twoStacksStore(t *testing.T, more ...store.Object) *store.Store {
 		serviceWith(t, "bank_api", inNetwork(`"shared","Aliases":["api"]},{"Target":"bank_net"`),
 			inLabels(`"mesh.http.host":"bank.example,pay.shop.example","mesh.http.forward-auth":"web"`)),
 		serviceWith(t, "bank_db", inNetwork(`"bank_net","Aliases":["db"]`), inVolume(`"bank_data"`)),
+		serviceWith(t, "shop-prod_db", inContainer(inLabels(`"mesh.compose":"db"`))),
 		serviceWith(t, "shop_agent", inVolume(`"shop_scripts"`), inContainer(`"CapabilityAdd":["SYS_ADMIN"]`)),
 		&store.Volume{Name: "shop_lost-7", NodeID: "node"}, &store.Repository{Path: "p", Volume: "shop_saved", Service: "bank_db"},
 	)...)
@@ -123,6 +124,8 @@ func waysOut() [][2]string {
 		{inNetwork(`"host"`), `Networks: "host"`},
 		{inTask(`"Runtime":"plugin"`), "Runtime"},
 		// The data and images of others.
+		{inContainer(inLabels(`"mesh.compose":"prod-web"`)), ""},
+		{inContainer(inLabels(`"mesh.compose":"prod-db"`)), "names of another stack"},
 		{inVolume(`"{{.Service.Name}}-{{.Task.Slot}}"`), ""},
 		{inVolume(`"bank_data"`), "does not belong"},
 		{inVolume(`"shop_lost-{{.Task.Slot}}"`), "does not belong"},
@@ -272,16 +275,11 @@ func TestNetworksAndFiles(t *testing.T) {
 	})
 }
 
-func TestNamesOfProjects(t *testing.T) {
-	inProject := func(name string) string { return inContainer(inLabels(`"mesh.compose":"` + name + `"`)) }
+func TestAliasOfAProjectMayHaveUnderscores(t *testing.T) {
 	twoStacks(t, func(v *store.View) {
-		for members, want := range map[string]string{
-			inNetwork(`"shared","Aliases":["shop-web_app-1"]`): "",
-			inNetwork(`"shared","Aliases":["shop-web_other"]`): "could take the connections",
-			inProject("prod-web"):                              "",
-			inProject("prod-db"):                               "names of another stack",
-		} {
-			wantRefusal(t, members, Service(v, "shop", nil, serviceWith(t, "shop_web_app", members)), want)
+		for alias, want := range map[string]string{"shop-web_app-1": "", "shop-web_other": "is not granted"} {
+			s := serviceWith(t, "shop_web_app", inNetwork(`"shared","Aliases":["`+alias+`"]`))
+			wantRefusal(t, alias, Service(v, "shop", nil, s), want)
 		}
-	}, serviceWith(t, "shop-prod_db", inProject("db")))
+	})
 }

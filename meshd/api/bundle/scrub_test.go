@@ -10,7 +10,7 @@ import (
 
 func TestMessagesLoseWhatIsPrivate(t *testing.T) {
 	var known privateValues
-	env := []string{"USER=postgres", `PASSWORD=a "MARK" of mine`}
+	env := []string{"USER=postgres", `KEY=a "MARK" of mine`}
 	known.addTemplate("db", &swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: "postgres:18", Env: env}})
 	for text, kept := range map[string]string{
 		"invalid variable " + strconv.Quote(env[1]) + " for postgres":               "for postgres",

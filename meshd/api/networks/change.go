@@ -243,9 +243,12 @@ func (h *Handlers) awaitPruned(ctx context.Context, id string, limit time.Durati
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	query := url.Values{"filters": {wire.Filters{"label": {netopt.Network + "=" + id}}.Encode()}}
+	type labeled struct{ Labels map[string]string }
+	isCopy := func(n labeled) bool { return n.Labels[netopt.Network] == id }
 	for {
-		var copies []struct{}
-		if h.Engine.Get(ctx, "/networks?"+query.Encode(), &copies) != nil || len(copies) == 0 || !tick.Sleep(ctx, 50*time.Millisecond) {
+		var all []labeled
+		err := h.Engine.Get(ctx, "/networks?"+query.Encode(), &all)
+		if err != nil || !slices.ContainsFunc(all, isCopy) || !tick.Sleep(ctx, 50*time.Millisecond) {
 			return
 		}
 	}
