@@ -88,7 +88,7 @@ func run(ctx context.Context) error {
 	sample := flag.String("sample", "bin/sample", "path of the program that runs on the nodes themselves")
 	services := flag.Int("services", 1000, "net: number of services to add for the last rows")
 	tasks := flag.Int("tasks", 10, "swarm: number of tasks of the service that is updated and loses tasks")
-	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup; create: replicas, volume; sleep: wake, step, awake, idle; all if empty")
+	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup, recovery; create: replicas, volume; sleep: wake, step, awake, idle; all if empty")
 	nodes := flag.Int("nodes", 3, "deploy, swarm, turnover: number of nodes of each cluster")
 	updates := flag.Int("updates", 50, "turnover: number of rolling updates")
 	scaleDowns := flag.Int("scaledowns", 20, "turnover: number of times that the service loses most of its tasks")

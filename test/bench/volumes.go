@@ -33,7 +33,7 @@ func benchVolumes(ctx context.Context, l *lab.Lab, o netOptions, figures string)
 		return err
 	}
 	defer os.RemoveAll(b.dir)
-	for figure := range strings.SplitSeq(cmp.Or(figures, "large,small,pause,backup"), ",") {
+	for figure := range strings.SplitSeq(cmp.Or(figures, "large,small,pause,backup,recovery"), ",") {
 		switch figure {
 		case "large":
 			b.copies(ctx, fileSet{"large", 4, 512 << 20})
@@ -43,6 +43,8 @@ func benchVolumes(ctx context.Context, l *lab.Lab, o netOptions, figures string)
 			b.pauses(ctx)
 		case "backup":
 			b.backups(ctx, fileSet{"documents", 2000, 512 << 10})
+		case "recovery":
+			b.recovery(ctx)
 		default:
 			return fmt.Errorf("unknown figure %q", figure)
 		}
@@ -149,10 +151,7 @@ func (b *volumeBench) copies(ctx context.Context, s fileSet) {
 
 // backups compares backups of a running service's volume to restic with a repository on the node's own disk.
 func (b *volumeBench) backups(ctx context.Context, s fileSet) {
-	dir, target, password := b.create(ctx, s), filepath.Join(b.dir, "target"), filepath.Join(b.dir, "password")
-	b.step(func() error {
-		return cmp.Or(os.Mkdir(target, 0o700), os.WriteFile(password, []byte(rand.Text()), 0o600))
-	})
+	dir, password := b.create(ctx, s), b.setTarget(ctx)
 	restic := func(args ...string) {
 		b.on(ctx, "node2", append([]string{b.beside("meshd-restic"), "-r", b.dir + "/alone", "-p", password, "--cache-dir", b.dir + "/cache"}, args...)...)
 	}
@@ -161,7 +160,6 @@ func (b *volumeBench) backups(ctx context.Context, s fileSet) {
 		b.add(row+", against restic alone, s", seconds(func() { restic("backup", dir) }), ours)
 	}
 	restic("init")
-	b.meshctl(ctx, "volume", "target", "set", target, "--password-file", password)
 	b.meshctl(ctx, "service", "create", "--name=documents", "--constraint=node.hostname==node2", "--mount=src="+s.name+",dst=/data", benchImage)
 	both("first backup of 1 GB")
 	for round := 0; round < b.rounds && b.err == nil; round++ {
@@ -171,4 +169,16 @@ func (b *volumeBench) backups(ctx context.Context, s fileSet) {
 		b.step(func() error { return s.write(dir, 100) })
 		both("backup after 1 % has changed just now")
 	}
+}
+
+// setTarget sets the target of backups unless there is one, and returns the file with its password.
+func (b *volumeBench) setTarget(ctx context.Context) string {
+	target, password := filepath.Join(b.dir, "target"), filepath.Join(b.dir, "password")
+	if _, err := os.Stat(target); err != nil {
+		b.step(func() error {
+			return cmp.Or(os.Mkdir(target, 0o700), os.WriteFile(password, []byte(rand.Text()), 0o600))
+		})
+		b.meshctl(ctx, "volume", "target", "set", target, "--password-file", password)
+	}
+	return password
 }

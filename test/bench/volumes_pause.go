@@ -15,25 +15,35 @@ exec postgres -c listen_addresses='*' -c jit=off`
 	longestGap   = "SELECT extract(epoch FROM max(gap)) FROM (SELECT mtime - lag(mtime) OVER (ORDER BY mtime) AS gap FROM pgbench_history) gaps"
 )
 
-// pauses compares the longest time without a transaction during a move of PostgreSQL to that during a restart in place.
-func (b *volumeBench) pauses(ctx context.Context) {
+// startPostgres starts the service db and its clients. It returns the worker that has its volume, and the other one.
+func (b *volumeBench) startPostgres(ctx context.Context, volume, scale string) (from, to string) {
 	b.step(func() error { return b.lab.Load(ctx, "build/apps/databases.tar") })
-	b.meshctl(ctx, "network", "create", "--driver=overlay", "--attachable", "db")
-	b.meshctl(ctx, "service", "create", "--name=db", "--network=db", "--user=postgres", "--stop-signal=SIGINT", "--stop-grace-period=1m",
-		"--mount=src=db,dst=/var/lib/postgresql", "--env=PGDATA=/var/lib/postgresql/data", "--constraint=node.role==worker",
+	b.meshctl(ctx, "network", "create", "--driver=overlay", "--attachable", volume)
+	b.meshctl(ctx, "service", "create", "--name=db", "--network="+volume, "--user=postgres", "--stop-signal=SIGINT", "--stop-grace-period=1m",
+		"--mount=src="+volume+",dst=/var/lib/postgresql", "--env=PGDATA=/var/lib/postgresql/data", "--constraint=node.role==worker",
 		"--entrypoint=sh", "apps/databases", "-c", postgres)
-	defer b.meshctl(ctx, "service", "rm", "db")
-	b.on(ctx, "node1", "docker", "run", "--detach", "--name=load", "--network=db", "--user=postgres", "--env=PGHOST=db",
+	b.on(ctx, "node1", "docker", "run", "--detach", "--name=load", "--network="+volume, "--user=postgres", "--env=PGHOST=db",
 		"--entrypoint=sleep", "apps/databases", "infinity")
-	defer b.on(ctx, "node1", "docker", "rm", "--force", "load")
 	b.await(ctx, func() { b.sql(ctx, "SELECT 1") })
-	b.on(ctx, "node1", "docker", "exec", "load", "pgbench", "--initialize", "--init-steps=dtGvp", pgbenchScale)
+	b.on(ctx, "node1", "docker", "exec", "load", "pgbench", "--initialize", "--init-steps=dtGvp", scale)
 	b.sql(ctx, "CHECKPOINT")
 	b.on(ctx, "node1", "docker", "exec", "--detach", "load", "sh", "-c", lightLoad)
-	from, to := workers(0)
-	if b.on(ctx, to, "docker", "ps", "--quiet", "--filter=volume=db") != "" {
-		from, to = to, from
+	from, to = workers(0)
+	if b.on(ctx, to, "docker", "ps", "--quiet", "--filter=volume="+volume) != "" {
+		return to, from
 	}
+	return from, to
+}
+
+func (b *volumeBench) stopPostgres(ctx context.Context) {
+	b.on(ctx, "node1", "docker", "rm", "--force", "load")
+	b.meshctl(ctx, "service", "rm", "db")
+}
+
+// pauses compares the longest time without a transaction during a move of PostgreSQL to that during a restart in place.
+func (b *volumeBench) pauses(ctx context.Context) {
+	from, to := b.startPostgres(ctx, "db", pgbenchScale)
+	defer b.stopPostgres(ctx)
 	for round := 0; round < b.rounds && b.err == nil; round++ {
 		restart := b.pauseOf(ctx, "service", "update", "--force", "db")
 		move := b.pauseOf(ctx, "volume", "move", "db", "--to", to, "--rate=0")
