@@ -17,6 +17,7 @@ unified=$([ -e /sys/fs/cgroup/cgroup.controllers ] && echo 1 || echo 0)
 release=${DEBIAN:-13}
 base=$dir/base-$release
 packages=docker.io,iptables,procps,ufw,firewalld,dnsmasq,nftables,iproute2,dbus,openssh-server,systemd,systemd-sysv,ca-certificates,sudo,curl
+packages+=,python3-apt,python3-docker,python3-jsondiff,python3-yaml # for Ansible
 case $release in
 12) suite=bookworm ;;
 13) suite=trixie packages+=,docker-cli ;;
