@@ -7,7 +7,7 @@ export CGO_ENABLED := 0
 # Without paths in the programs, all checkouts and tools share Go's build cache.
 export GOFLAGS := $(filter-out -trimpath,$(shell PATH="$(PATH)" go env GOFLAGS 2>/dev/null)) -trimpath
 
-.PHONY: help demo demo-down build packages sample voting-images setup check lint test test-long fuzz vulncheck generate pictures go-is-there
+.PHONY: help demo demo-down build packages release sample voting-images setup check lint test test-long fuzz vulncheck generate pictures go-is-there
 .DEFAULT_GOAL := build
 
 help:
@@ -37,6 +37,13 @@ build/restic/restic: cmd/packaging/restic.sh | go-is-there
 # In dist/: .deb and .rpm for amd64 and arm64, and archives of meshctl for Linux, macOS and Windows. ARCH="amd64 darwin/arm64" selects some.
 packages: go-is-there ## the packages and archives, in dist/
 	@cmd/packaging/build.sh $(ARCH)
+
+release: build/release/cyclonedx-gomod ## the same with all that a download page needs; RELEASE_KEY=FILE signs it
+	@test/setup.sh release
+	@cmd/packaging/release.sh $(ARCH)
+
+build/release/cyclonedx-gomod: | go-is-there
+	@cd / && GOBIN="$(CURDIR)/$(@D)" go install github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 
 # The same source gives the same image ID.
 sample: go-is-there
@@ -70,7 +77,7 @@ setup:
 check: go-is-there ## in three minutes: compile everything, and lint and test the changed packages
 	@test/check.sh
 
-lint: build/lint/golangci-lint build/clang/clang-14 ## formatting, vet, golangci-lint and the generated eBPF objects
+lint: build/lint/golangci-lint build/lint/actionlint build/clang/clang-14 ## formatting, vet, golangci-lint, actionlint and the generated eBPF objects
 	@CI=1 test/lint.sh
 
 test: go-is-there ## the tests; STEP=name runs one step, and STEP=help lists them

@@ -146,8 +146,10 @@ step_setup() {
 	test/hosts/setup.sh
 	test/hosts/beside.sh
 }
-# the whole tutorial from a laptop, over ssh
-step_tutorial() { test/hosts/tutorial.sh; }
+# a signed release is installed and upgraded with apt, and serves the whole tutorial from a laptop, over ssh
+step_tutorial() { test/hosts/release.sh; }
+# Ansible installs three machines and deploys a stack, and its second run changes nothing
+step_ansible() { test/hosts/ansible.sh; }
 # make demo and make test, or GOALS, in a clone on a minimal Debian 13
 step_fresh() { env -u STEP -u MESHD_TEST_LONG test/fresh.sh make ${GOALS:-demo demo-down test}; }
 # each fuzzer for two minutes, or FUZZTIME

@@ -23,6 +23,7 @@ tests   jq                   jq                the manual reads JSON with it
 tests   psql                 postgresql-client to test forwarded ports
 tests   ssh-keygen           openssh-client    to test access over ssh
 tests   python3-docker       python3-docker    to control the cluster with the SDK for Python
+tests   /usr/share/keyrings/debian-archive-keyring.gpg debian-archive-keyring to download the programs of other suites
 tests   gcc                  gcc               Go's race detector needs a C compiler
 tests   /usr/include/stdio.h libc6-dev         Go's race detector needs the C library
 browser chromium             chromium          the tests of the dashboard look at its pages
@@ -35,6 +36,14 @@ hosts   systemd-nspawn       systemd-container boots test machines
 disks   mkfs.ext4            e2fsprogs         the drills fill and unmount small disks
 zstd    zstd                 zstd              the search of logs is compared with it
 rsync   rsync                rsync             moves of volumes are compared with it
+release apt-ftparchive       apt-utils         writes the index of the apt repository
+release gpg                  gpg               signs the release
+release gpg-agent            gpg-agent         holds the key for gpg
+release jq                   jq                reads the output of go
+release unzip                unzip             opens the archive for Windows
+release umoci                umoci             makes the image of meshctl
+release skopeo               skopeo            writes that image for docker load
+ansible ansible-playbook     ansible           runs examples/ansible
 debian  debootstrap          debootstrap       installs Debian in a directory
 "
 # In Debian 12 and some releases of Ubuntu, these packages are parts of others.

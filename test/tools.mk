@@ -112,6 +112,9 @@ build/lint/golangci-lint: test/tools.mk | go-is-there
 	@cd / && GOBIN="$(CURDIR)/build/lint" go install -ldflags='-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 	@touch $@
 
+build/lint/actionlint: | go-is-there
+	@cd / && GOBIN="$(CURDIR)/build/lint" go install -ldflags='-s -w' github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+
 build/h2spec/h2spec: | go-is-there
 	@echo "building h2spec, $@"
 	@cd / && GOBIN="$(CURDIR)/build/h2spec" go install github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible

@@ -6,8 +6,7 @@ version: ${VERSION}
 version_schema: none # cmd/version has the form that both formats sort
 section: admin
 priority: optional
-maintainer: The meshd authors <https://github.com/meshd/meshd>
-homepage: https://github.com/meshd/meshd
+maintainer: The meshd authors
 description: |
   Docker Swarm mode with its own data plane
   The daemon meshd runs beside the Docker Engine of each machine and joins the
@@ -43,3 +42,4 @@ overrides:
 
 rpm:
   buildhost: localhost # the same bytes on every machine
+  signature: {key_file: "${RELEASE_KEY}"}
