@@ -21,6 +21,8 @@ linters:
         - (github.com/hashicorp/raft.SnapshotSink).Cancel
     staticcheck:
       checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022]
+    lll: # test/lint.sh enables it for new lines
+      line-length: 140
     exhaustive:
       default-signifies-exhaustive: true
     forbidigo:

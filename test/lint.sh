@@ -5,6 +5,8 @@ set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 exec </dev/null
 failed=0
+# Lines that are older than the limit may stay longer.
+limit_added=$(git log --format=%H -S line-length -- .golangci.yml | tail -n 1)
 [ $# -gt 0 ] || set -- ./...
 say()     { echo "lint: $*"; }
 problem() { echo "lint: FAIL: $*" >&2; failed=1; }
@@ -41,9 +43,18 @@ else
 	skip "no ${clang:-clang}: the compiled BPF objects are not compared with their source"
 fi
 
+if [ -x build/lint/actionlint ]; then
+	say "actionlint"
+	build/lint/actionlint .github/workflows/*.yml || problem "actionlint"
+else
+	skip "no actionlint: make lint installs it"
+fi
+
 if [ -x build/lint/golangci-lint ]; then
 	say "golangci-lint, which includes go vet"
 	build/lint/golangci-lint run "$@" || problem "golangci-lint"
+	say "the length of new lines"
+	build/lint/golangci-lint run --enable-only lll --new-from-rev "${limit_added:-HEAD}" "$@" || problem "new lines are too long"
 else
 	skip "no golangci-lint: make lint installs it"
 	say "go vet"
