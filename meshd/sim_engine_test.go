@@ -29,11 +29,11 @@ type simEngine struct {
 	// hostname may be set while the node is down. By default, all nodes have the same.
 	hostname string
 
-	mu     sync.Mutex // guards the following fields
-	rng    *rand.Rand
-	tasks  map[string]agent.Task // by container
-	faulty bool
-	prompt bool
+	mu       sync.Mutex // guards the following fields
+	rng      *rand.Rand
+	tasks    map[string]agent.Task // by container
+	faulty   bool
+	scripted bool
 	// started, if set, is called with each task that has started.
 	started func(agent.Task)
 }
@@ -57,11 +57,11 @@ func (e *simEngine) setFaulty(faulty bool) {
 	e.faulty = faulty
 }
 
-// setPrompt ends the random delays.
-func (e *simEngine) setPrompt() {
+// setScripted ends the random delays, and fails the start of each task with an argument. An exit would race with those that wait for it.
+func (e *simEngine) setScripted() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.prompt = true
+	e.scripted = true
 }
 
 // onStart sets the function that is called with each task that has started.
@@ -75,7 +75,7 @@ func (e *simEngine) onStart(started func(agent.Task)) {
 func (e *simEngine) delay(ctx context.Context, most time.Duration) error {
 	e.mu.Lock()
 	pause, fails := time.Duration(e.rng.Int64N(int64(most))), e.faulty && e.rng.IntN(10) == 0
-	if e.prompt {
+	if e.scripted {
 		pause = 0
 	}
 	e.mu.Unlock()
@@ -109,10 +109,13 @@ func (e *simEngine) Start(ctx context.Context, id string) (agent.Process, error)
 	}
 	e.checkPorts(id)
 	e.checkWriters(id)
-	process, err := e.Engine.Start(ctx, id)
 	e.mu.Lock()
-	started, task := e.started, e.tasks[id]
+	started, task, scripted := e.started, e.tasks[id], e.scripted
 	e.mu.Unlock()
+	if c := task.Task.Spec.ContainerSpec; scripted && len(c.Args) > 0 {
+		return agent.Process{}, errors.New(c.Args[0])
+	}
+	process, err := e.Engine.Start(ctx, id)
 	if started != nil && err == nil {
 		started(task)
 	}

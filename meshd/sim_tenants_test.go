@@ -15,7 +15,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
@@ -65,12 +64,7 @@ func playTenants(t *testing.T, seed, variant uint64, withShop bool) (ofShop, ofB
 		defer s.close()
 		s.nameNodes()
 		for _, n := range s.nodes {
-			n.engine.setPrompt()
-			n.engine.onStart(func(task agent.Task) {
-				if args := task.Task.Spec.ContainerSpec.Args; len(args) > 0 {
-					n.engine.Exit(task.Task.ID, agent.Exit{Code: 1, Cause: args[0]})
-				}
-			})
+			n.engine.setScripted()
 		}
 		shop, bank := newTenant(s, "shop", seed, 0), newTenant(s, "bank", seed+1<<32, variant)
 		if withShop { // an admin lets bank wait for this one, so it keeps its state
@@ -160,7 +154,7 @@ func (u *tenant) work(role access.Role, names ...string) {
 		}
 		s.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{port}}
 	}
-	if u.shape.IntN(2) == 0 {
+	if u.shape.IntN(2) == 0 || name == "web" { // shop tries that name, which must not come and go with a rollback
 		s.Labels[label.HTTPHost], s.Labels[label.HTTPPort] = name+"."+u.stack+".test", "80"
 	}
 	switch other := anyOf(u.content, names...); {

@@ -251,6 +251,10 @@ func (s *shop) awaitCalm() {
 
 // suffer makes one step, and watches until all clients that fail are explained.
 func (s *shop) suffer(step int, k trouble) {
+	if strings.HasPrefix(k.name, "routine") { // a short trouble before it may be listed only after its repair
+		time.Sleep(3 * callWindow)
+		s.awaitCalm()
+	}
 	broken, repair := k.run(s)
 	s.logf("step %d: %s %s", step, k.name, broken)
 	watched := 2 * callWindow
