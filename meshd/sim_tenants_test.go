@@ -79,7 +79,7 @@ func playTenants(t *testing.T, seed, variant uint64, withShop bool) (ofShop, ofB
 				shop.intrude()
 				shop.work(access.Deployer, "web", "db", "bank_web", "bank_db", "bank_jobs")
 			}
-			time.Sleep(time.Second)
+			time.Sleep(tenantRest / 3) // the list of problems rests after each change, and so could skip a passing state of bank
 			bank.work(access.Admin, "web", "db", "shop_api")
 			if time.Sleep(tenantRest); round == tenantRounds-1 {
 				s.nodes[1].crash()
