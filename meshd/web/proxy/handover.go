@@ -77,15 +77,15 @@ func (p *Proxy) handleHandover(w http.ResponseWriter, _ *http.Request) {
 		p.cfg.Logger.Warn("no other proxy has taken over", "error", err)
 		return
 	}
-	p.cfg.Logger.Info("handover complete, draining connections")
-	p.leaving.Store(true)
-	p.certs.Stop()
 	for _, l := range p.listeners {
 		l.refuse()
 	}
 	for _, c := range p.callers {
 		c.Refuse(true)
 	}
+	p.leaving.Store(true) // only now, or a client that is sent away could reconnect to this process
+	p.cfg.Logger.Info("handover complete, draining connections")
+	p.certs.Stop()
 	go p.leaveQUIC()
 }
 
