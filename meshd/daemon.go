@@ -38,6 +38,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/users"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/dataplane/meter"
+	"github.com/meshd/meshd/meshd/dataplane/reset"
 	"github.com/meshd/meshd/meshd/dataplane/wake"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
@@ -304,6 +305,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 		Overlay: d.overlay, Policy: d.policy, Balancer: d.balancer, Hold: d.held.Set, Resolver: d.resolver,
 		Lookups:   d.resolver.Lookups,
 		Web:       web,
+		Resetter:  &reset.Resetter{Namespace: d.overlay.Namespace, Flows: d.edge.Flows, Logger: cfg.Logger},
 		PublishOn: cfg.PublishOn, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger,
 	})
 	return path, nil

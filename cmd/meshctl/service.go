@@ -59,7 +59,7 @@ func serviceExec(dockerCLI command.Cli) *cobra.Command {
 	command.Short = "Execute a command in a running task of a service, on any node"
 	command.Long = "Execute a command in a running task of a service, on any node.\n\n" +
 		"TASK is the ID of a task, or its name, such as web.2. For a service, meshctl prefers a task on the connected\n" +
-		"node, and otherwise the one in the lowest slot. A sleeping service wakes."
+		"node, and otherwise the one in the lowest slot. With mesh.primary, it takes the primary. A sleeping service wakes."
 	command.Annotations, command.ValidArgsFunction = nil, nil
 	command.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, cancel := context.WithCancel(cmd.Context())

@@ -74,6 +74,7 @@ type Service struct {
 	Schedule  string    `json:"schedule,omitempty"`
 	Once      bool      `json:"once,omitempty"` // it runs to completion, like a migration
 	Sleeping  bool      `json:"sleeping,omitempty"`
+	Primary   *string   `json:"primary,omitempty"` // the ID of a task, or "" while a service with label.Primary has none
 	Wanted    uint64    `json:"wanted"`
 	Running   uint64    `json:"running"`
 	Completed uint64    `json:"completed,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -23,6 +24,9 @@ func (r Reader) service(s *store.Service) Service {
 		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[store.StackLabel], Mode: deploy.ModeName(s.Spec.Mode), Schedule: s.Spec.Labels[label.Schedule],
 		Wanted: status.DesiredTasks, Running: status.RunningTasks, Completed: status.CompletedTasks, Hosts: hostsOf(s.Active().Labels),
 		UpdatedAt: s.UpdatedAt, Version: s.Version.Index, Sleeping: s.Asleep(),
+	}
+	if primary.Used(s) {
+		out.Primary = &s.Primary.Task
 	}
 	if order.Once(&s.Spec) { // it lacks no task when it has finished, and a failure is a problem of its own
 		out.Once, out.Wanted = status.DesiredTasks > 0, out.Running

@@ -27,6 +27,7 @@ import (
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/dataplane/reset"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/plan"
@@ -54,6 +55,8 @@ type Config struct {
 	Balancer interface{ Set(ipvs.State) error }
 	// Hold learns where connections wait for a task. It is optional.
 	Hold func([]plan.Hold, policy.State)
+	// Resetter ends the connections to former primaries. It is optional.
+	Resetter *reset.Resetter
 	// Resolver answers queries for the names of services and tasks.
 	Resolver interface{ Set(dns.State) }
 	// Lookups remembers the addresses that tasks got for outside names. It is optional.
@@ -236,6 +239,9 @@ func (d *Dataplane) Run(ctx context.Context) error {
 	retry := firstRetry
 	timer := time.NewTimer(checkPeriod)
 	defer timer.Stop()
+	if d.cfg.Resetter != nil {
+		defer d.cfg.Resetter.Wait()
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -245,7 +251,7 @@ func (d *Dataplane) Run(ctx context.Context) error {
 			d.machineChanged.Store(true)
 		}
 		next := checkPeriod
-		err := d.apply()
+		err := d.apply(ctx)
 		d.mu.Lock()
 		d.failure = err
 		d.mu.Unlock()
@@ -261,7 +267,7 @@ func (d *Dataplane) Run(ctx context.Context) error {
 
 // apply compiles the newest view and applies it: first policy, then routes, then the load balancer that uses them, then the HTTP proxy and names. After an error in one
 // part it still updates the others, so that they stop using tasks that have ended.
-func (d *Dataplane) apply() error {
+func (d *Dataplane) apply(ctx context.Context) error {
 	d.mu.Lock()
 	self, blank, view := d.self, d.blank, d.view
 	d.mu.Unlock()
@@ -283,6 +289,9 @@ func (d *Dataplane) apply() error {
 	out.IPVS.TunnelLimit = d.cfg.Overlay.TunnelLimit()
 	if err := d.cfg.Balancer.Set(out.IPVS); err != nil {
 		errs = append(errs, fmt.Errorf("load balancer: %w", err))
+	}
+	if d.cfg.Resetter != nil {
+		d.cfg.Resetter.Follow(ctx, out.Primaries, out.IPVS.Clients)
 	}
 	if d.cfg.Hold != nil {
 		d.cfg.Hold(out.Holds, out.Policy)

@@ -42,6 +42,7 @@ type part struct {
 	ranges    []heldRange
 	services  []ipvs.Service
 	holds     []Hold
+	primaries []Primary
 	targets   []ipvs.Target // of the mesh network
 	served    []served      // of the mesh network
 	egress    egressTasks   // of the mesh network
@@ -82,7 +83,7 @@ type changes struct {
 
 // makePart compiles a network. It reuses what still holds of old, which may be nil.
 func makePart(in local, n protocol.Network, old *part, c changes) *part {
-	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), hasPolicy: n.HasPolicy()}
+	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), hasPolicy: n.HasPolicy(), primaries: primariesOn(n)}
 	out.services, out.holds = loadBalanced(in, n, c.nodes)
 	if n.Ingress {
 		out.targets, out.served = publishedTargets(n, in.Self), servedByHost(in, n, c.nodes)

@@ -103,7 +103,9 @@ func addClient(clients map[netip.Addr]dns.Client, a protocol.Assignment, ingress
 		if name := strings.ToLower(spec.Hostname); name != "" && !strings.Contains(name, "{{") {
 			c.Names[name] = own
 		}
-		addOwnAliases(c.Names, a)
+		if a.Service.Labels[label.Primary] == "" { // replicas follow that name
+			addOwnAliases(c.Names, a)
+		}
 	}
 	for _, addr := range from {
 		clients[addr] = c

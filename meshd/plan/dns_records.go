@@ -52,7 +52,7 @@ type subname struct {
 // below returns the answers for a service's name with each of its prefixes.
 func (b *zoneBuilder) below(svc protocol.Service, tasks []protocol.Endpoint) []subname {
 	ttl := labelledTTL(svc.Labels)
-	var serving, all []netip.Addr
+	var serving, replicas, all []netip.Addr
 	var up []protocol.Endpoint
 	groups := map[string][]protocol.Endpoint{}
 	for _, e := range tasks {
@@ -69,7 +69,11 @@ func (b *zoneBuilder) below(svc protocol.Service, tasks []protocol.Endpoint) []s
 		all = append(all, e.Addrs...)
 		if e.State == protocol.EndpointServing {
 			serving = append(serving, e.Addrs...)
-			up = append(up, e)
+			if svc.LeadsTo(e.TaskID) {
+				up = append(up, e)
+			} else {
+				replicas = append(replicas, e.Addrs...)
+			}
 		}
 	}
 	addrs := svc.VIPs
@@ -78,6 +82,9 @@ func (b *zoneBuilder) below(svc protocol.Service, tasks []protocol.Endpoint) []s
 	}
 	out := []subname{
 		{"", dns.Name{Addrs: addrs, TTL: ttl}}, {"tasks.", dns.Name{Addrs: serving, TTL: ttl}}, {"all.", dns.Name{Addrs: all, TTL: ttl}},
+	}
+	if svc.OnlyPrimary {
+		out = append(out, subname{"replicas.", dns.Name{Addrs: replicas, TTL: ttl}})
 	}
 	for group, endpoints := range groups {
 		_, notSlot := strconv.Atoi(group)

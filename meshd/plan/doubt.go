@@ -19,8 +19,11 @@ func awayIn(n protocol.Network, nodes map[string]node) func(protocol.Endpoint) b
 
 // servedBeyondDoubt returns the IDs of the services that can get new connections on a node that responds.
 func servedBeyondDoubt(n protocol.Network, nodes map[string]node) map[string]bool {
-	byService, served := weightsByService(n), map[string]bool{}
+	byService, served, primaries := weightsByService(n), map[string]bool{}, primaryTasks(n)
 	for _, e := range n.Endpoints {
+		if primaries.excludes(e) {
+			continue
+		}
 		if on := nodes[e.NodeID]; e.State == protocol.EndpointServing && !on.unavailable() && !on.doubted && byService[e.ServiceID].on(on) > 0 {
 			served[e.ServiceID] = true
 		}

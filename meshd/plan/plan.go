@@ -67,11 +67,12 @@ type Input struct {
 
 // Output is the desired state of each part of the data plane.
 type Output struct {
-	Overlay overlay.State
-	DNS     dns.State
-	IPVS    ipvs.State
-	Policy  policy.State
-	Holds   []Hold
+	Overlay   overlay.State
+	DNS       dns.State
+	IPVS      ipvs.State
+	Policy    policy.State
+	Holds     []Hold
+	Primaries []Primary
 	// Web are the services that the node's HTTP proxy serves by host name. Forwards are the ports by which it reaches their tasks.
 	Web      []web.Service
 	Forwards map[string]uint16
@@ -141,6 +142,7 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 	out.Lookups = assembleLookups(in, out.DNS)
 	for _, n := range in.Networks {
 		out.Holds = append(out.Holds, parts[n.ID].holds...)
+		out.Primaries = append(out.Primaries, parts[n.ID].primaries...)
 		if all := parts[n.ID].served; len(all) > 0 {
 			var balanced []ipvs.Service
 			out.ACME = web.ACME{Directory: n.HTTP[label.ACME], Email: n.HTTP[label.ACMEEmail], Roots: []byte(n.HTTP[label.ACMERoots]), Binding: n.HTTP[label.ACMEBinding]}
@@ -301,7 +303,7 @@ func oncePerKey(services []ipvs.Service) []ipvs.Service {
 // alarm.
 func backendsByService(n protocol.Network, nodes map[string]node, self string) map[string][]ipvs.Backend {
 	byService, isAway := weightsByService(n), awayIn(n, nodes)
-	labels, sleeping := make(map[string]map[string]string, len(n.Services)), map[string]bool{}
+	labels, sleeping, primaries := make(map[string]map[string]string, len(n.Services)), map[string]bool{}, primaryTasks(n)
 	for _, s := range n.Services {
 		labels[s.ID] = s.Labels
 		if s.Sleeping {
@@ -311,7 +313,7 @@ func backendsByService(n protocol.Network, nodes map[string]node, self string) m
 	out := map[string][]ipvs.Backend{}
 	for _, e := range n.Endpoints {
 		on := nodes[e.NodeID]
-		if e.State == protocol.EndpointStarting || on.Down {
+		if e.State == protocol.EndpointStarting || on.Down || primaries.excludes(e) {
 			continue
 		}
 		w, away := byService[e.ServiceID].on(on), isAway(e)

@@ -184,7 +184,7 @@ func hostModeServices(in Input, n protocol.Network, nodes map[string]node) []ipv
 		endpoints[e.TaskID] = e
 	}
 	var out []ipvs.Service
-	at := map[ipvs.Key]int{}
+	at, primaries := map[ipvs.Key]int{}, primaryTasks(n)
 	for _, t := range in.Tasks {
 		e, ok := endpoints[t.Task.ID]
 		if !ok || t.Endpoint == nil || t.WayOut { // the engine publishes ports of tasks that have their default route there
@@ -192,6 +192,9 @@ func hostModeServices(in Input, n protocol.Network, nodes map[string]node) []ipv
 		}
 		alone := protocol.Network{Services: []protocol.Service{{ID: e.ServiceID, Labels: t.Service.Labels}}, Endpoints: []protocol.Endpoint{e}}
 		own := backendsByService(alone, nodes, e.NodeID)[e.ServiceID]
+		if primaries.excludes(e) {
+			own = nil
+		}
 		for _, p := range hostPorts(t.Endpoint.Ports) {
 			for _, s := range published(in.local(), ipvs.Service{Key: ipvs.Key{VNI: n.VNI}, Name: t.ServiceName, Backends: own}, p, t.Service.Labels) {
 				if i, ok := at[s.Key]; ok { // the previous task is still draining

@@ -178,7 +178,7 @@ func (a *Agent) assign(ctx context.Context, t protocol.Assignment) {
 	w.assign(t)
 	w.fenceRunning()
 	if u := w.update(); tasklife.Rank(u.Status.State) > tasklife.Rank(t.Task.Status.State) || t.Reload.EndsWith(u.Status.Message) {
-		a.reports.put(u) // the manager has an older status
+		a.reports.putNewest(w.update) // the manager has an older status
 	}
 }
 

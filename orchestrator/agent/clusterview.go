@@ -25,6 +25,7 @@ type clusterView struct {
 	tasks    map[string]protocol.Assignment
 	ended    map[string]bool
 	exposed  map[string][]uint16 // ports of images by task ID
+	failing  map[string]bool     // tasks that fail the check for a primary
 	// index is the newest raft index that a manager has sent. staleSince is when a message was
 	// first rejected because it was older, or zero.
 	index      uint64
@@ -42,6 +43,7 @@ func newClusterView(saved []protocol.Assignment, index uint64) *clusterView {
 		tasks:    map[string]protocol.Assignment{},
 		ended:    map[string]bool{},
 		exposed:  map[string][]uint16{},
+		failing:  map[string]bool{},
 		changed:  make(chan struct{}),
 	}
 	for _, a := range saved {
@@ -187,6 +189,7 @@ func (c *clusterView) applyTasksLocked(t protocol.Tasks, d *delta) {
 		delete(c.tasks, id)
 		delete(c.ended, id)
 		delete(c.exposed, id)
+		delete(c.failing, id)
 	}
 }
 
@@ -208,12 +211,39 @@ func (c *clusterView) expose(taskID string, ports []uint16) {
 	}
 }
 
+// setFailing records whether a task fails the check for a primary, and reports whether that is new.
+func (c *clusterView) setFailing(taskID string, fails bool) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, ok := c.tasks[taskID]
+	was := c.failing[taskID]
+	if ok {
+		c.failing[taskID] = fails
+	}
+	return ok && was != fails
+}
+
+// dropFormerPrimariesLocked takes the connections from tasks of this node that have failed their check or ended. That needs no manager.
+func (c *clusterView) dropFormerPrimariesLocked(networks []protocol.Network) {
+	for i, n := range networks {
+		for j, s := range n.Services {
+			if s.Primary != "" && (c.failing[s.Primary] || c.ended[s.Primary]) {
+				networks[i].Services = slices.Clone(networks[i].Services)
+				networks[i].Services[j].Primary = ""
+			}
+		}
+	}
+}
+
 func (c *clusterView) view() View {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	v := View{GossipKeys: c.keys, KeyEpoch: c.epoch, Exposed: maps.Clone(c.exposed)}
 	v.Nodes = slices.SortedFunc(maps.Values(c.nodes), func(a, b protocol.Node) int { return cmp.Compare(a.ID, b.ID) })
 	v.Networks = slices.SortedFunc(maps.Values(c.networks), func(a, b protocol.Network) int { return cmp.Compare(a.ID, b.ID) })
+	if len(c.failing) > 0 {
+		c.dropFormerPrimariesLocked(v.Networks)
+	}
 	for _, a := range c.tasks {
 		if !c.endedLocked(a) {
 			v.Tasks = append(v.Tasks, a)

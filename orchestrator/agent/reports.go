@@ -40,7 +40,13 @@ func newReports() *reports {
 }
 
 func (r *reports) put(u protocol.StatusUpdate) {
+	r.putNewest(func() protocol.StatusUpdate { return u })
+}
+
+// putNewest is put for other goroutines than the task's worker, whose status must not replace a newer one.
+func (r *reports) putNewest(update func() protocol.StatusUpdate) {
 	r.mu.Lock()
+	u := update()
 	r.pending[u.TaskID] = u
 	r.mu.Unlock()
 	r.notify()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/agent/claim"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
@@ -21,6 +22,7 @@ import (
 type Runner interface {
 	Sleepers
 	Writers
+	claim.Checker
 	// Prepare creates the container with everything it needs and returns its ID. It continues
 	// with a container from an earlier call. The ID is valid even if there is an error. If a task is Early,
 	// Prepare also checks that it can start, and may leave the container to a second call.

@@ -28,12 +28,15 @@ type worker struct {
 	// writes names the volumes that the task writes to. Its assignment lacks them once it has to stop.
 	writes []string
 	queued queue
+	// checks runs watchClaim.
+	checks *tick.Demand
 
 	mu   sync.Mutex
 	task protocol.Assignment
 	gone bool
 	// launched is the ID of the container from its start until the task has ended.
 	launched string
+	claim    protocol.Claim
 	// Only the worker's goroutine writes these.
 	status  swarm.TaskStatus
 	why     reasons.Task
@@ -69,6 +72,7 @@ func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 	w := &worker{
 		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1), assigned: make(chan struct{}, 1), loaded: fileVersionsOf(task),
 		task: task, status: task.Task.Status, container: c, why: reasons.TaskFromText(task.Task.Status), writes: writtenBy(task),
+		checks: tick.NewDemand(),
 	}
 	if w.why.Has(reasons.LocalImage) {
 		w.imageWarning = w.status.Err
@@ -91,6 +95,7 @@ func (w *worker) assign(task protocol.Assignment) {
 	w.task, w.gone = task, false
 	w.mu.Unlock()
 	tick.Wake(w.assigned)
+	w.beginChecks()
 	w.notify()
 }
 
@@ -142,7 +147,7 @@ func (w *worker) mayRun() bool {
 func (w *worker) update() protocol.StatusUpdate {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	u := protocol.StatusUpdate{TaskID: w.id, Status: w.status, Exposed: w.exposed, Marks: w.marks}
+	u := protocol.StatusUpdate{TaskID: w.id, Status: w.status, Exposed: w.exposed, Marks: w.marks, Claim: w.claim}
 	if w.why != 0 || w.status.Err != "" {
 		u.Reason = new(w.why)
 	}
@@ -151,7 +156,9 @@ func (w *worker) update() protocol.StatusUpdate {
 
 // run executes steps until there is nothing left to do, or ctx ends.
 func (w *worker) run(ctx context.Context) {
+	defer w.checks.Start(ctx, w.watchClaim)()
 	for ctx.Err() == nil {
+		w.beginChecks()
 		s := w.sleeperStep(next(w.status.State, w.target(), w.container.State))
 		if s == stepDone {
 			return

@@ -197,7 +197,7 @@ func (c *changeSet) addService(old, next *store.Service) {
 	if old != nil && next != nil && render.SameService(old, next) {
 		return
 	}
-	c.sleep = c.sleep || old != nil && next != nil && (old.Sleep == nil) != (next.Sleep == nil)
+	c.sleep = c.sleep || old != nil && next != nil && ((old.Sleep == nil) != (next.Sleep == nil) || old.Primary.Task != next.Primary.Task)
 	// The allocator removes a port in a commit of its own.
 	c.policy = c.policy || old != nil && next != nil && len(old.Endpoint.Ports) > 0 && !slices.Equal(old.Endpoint.Ports, next.Endpoint.Ports)
 	for _, s := range []*store.Service{old, next} {

@@ -67,8 +67,11 @@ func (d *Dispatcher) reportSize(req protocol.StatusReport) (logged, told int) {
 			if t == nil || !reportableState(u.Status.State) {
 				continue
 			}
-			if s := storedStatus(v, t, u.Status, now, &compared); advances(t.Status, s) {
-				logged += updateSize + len(s.Message) + len(s.Err)
+			if s := storedStatus(v, t, u.Status, now, &compared); advances(t.Status, s) || storedClaim(t.Status, t.Claim, u) != t.Claim {
+				logged += updateSize + len(s.Message) + len(s.Err) + min(len(u.Claim.Failure), protocol.MaxStatusText)
+				if u.Claim.Passes != t.Claim.Passes {
+					told += endpointSize
+				}
 				if ports := exposedPorts(u); len(ports) > 0 && len(t.Exposed) > 0 && !slices.Equal(ports, t.Exposed) {
 					told += endpointSize
 				}

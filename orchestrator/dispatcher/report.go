@@ -149,7 +149,7 @@ func (d *Dispatcher) store(ctx context.Context, batch []report) error {
 func applyReports(tx *store.Tx, batch []report, now time.Time) {
 	status, exposed, marks := map[string]swarm.TaskStatus{}, map[string][]uint16{}, map[string]mark.Set{}
 	var order []string
-	why := map[string]*reasons.Task{}
+	why, claims := map[string]*reasons.Task{}, map[string]protocol.Claim{}
 	descriptions := map[string]report{}
 	for _, r := range batch {
 		if r.description != nil {
@@ -163,15 +163,16 @@ func applyReports(tx *store.Tx, batch []report, now time.Time) {
 			}
 			old, seen := status[t.ID]
 			if !seen {
-				old = t.Status
+				old, claims[t.ID] = t.Status, t.Claim
 			}
-			if u.Status = storedStatus(tx.View, t, u.Status, now, &compared); !advances(old, u.Status) {
+			claim := storedClaim(old, claims[t.ID], u)
+			if u.Status = storedStatus(tx.View, t, u.Status, now, &compared); !advances(old, u.Status) && claim == claims[t.ID] {
 				continue
 			}
 			if !seen {
 				order = append(order, t.ID)
 			}
-			status[t.ID], marks[t.ID], why[t.ID] = u.Status, u.Marks, u.Reason
+			status[t.ID], marks[t.ID], why[t.ID], claims[t.ID] = u.Status, u.Marks, u.Reason, claim
 			if len(u.Exposed) > 0 {
 				exposed[t.ID] = exposedPorts(u)
 			}
@@ -183,7 +184,7 @@ func applyReports(tx *store.Tx, batch []report, now time.Time) {
 		if !tasklife.Started(&t) {
 			started = append(started, &t)
 		}
-		t.Status = status[id]
+		t.Status, t.Claim = status[id], claims[id]
 		t.SetReason(*cmp.Or(why[id], new(reasons.TaskFromText(t.Status))))
 		finishReload(&t)
 		if ports := exposed[id]; ports != nil {

@@ -1,6 +1,7 @@
 package dispatcher
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -81,6 +82,15 @@ func storedStatus(v *store.View, t *store.Task, s swarm.TaskStatus, now time.Tim
 	}
 	s.PortStatus.Ports = hostPorts(v, t, s.PortStatus.Ports, compared)
 	return s
+}
+
+// storedClaim returns the claim that a task with this status and claim has after an update.
+func storedClaim(old swarm.TaskStatus, claim protocol.Claim, u protocol.StatusUpdate) protocol.Claim {
+	if u.Status.State != swarm.TaskStateRunning || tasklife.Before(swarm.TaskStateRunning, old.State) {
+		return claim
+	}
+	u.Claim.Failure = protocol.Printable(protocol.Truncate(u.Claim.Failure, protocol.MaxStatusText))
+	return cmp.Or(u.Claim, claim)
 }
 
 // maxComparedPorts limits the ports of services that are compared with those in one report, because the

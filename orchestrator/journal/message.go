@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 
@@ -74,6 +75,7 @@ func addServiceChanges(attributes map[string]string, e store.Event) {
 	}
 	addChange(attributes, "image", imageOf(was), imageOf(is))
 	addChange(attributes, "replicas", replicasOf(was), replicasOf(is))
+	addChange(attributes, "primary", cmp.Or(was.Primary.Name, "none"), cmp.Or(is.Primary.Name, "none"))
 	if is.ScaledSince(was) && replicasOf(was) != replicasOf(is) {
 		attributes["replicas.reason"] = is.Scaling.Reason
 	}

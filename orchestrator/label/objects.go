@@ -21,6 +21,8 @@ var (
 	Files  = containers.declare("mesh.files", "", Label{}, "meshd records the versions of changed secrets and configs here.")
 	OneOff = containers.declare("mesh.one-off", "", Label{}, // The value is the first size of the terminal, such as 80x24, or 0x0.
 		"meshd sets it on one-off commands.")
+	Role      = containers.declare("mesh.role", "", Label{}, "The API shows it on running tasks with `mesh.primary`: `primary` or `replica`.")
+	RoleCheck = containers.declare("mesh.role.check", "", Label{}, "The same for the reason why a task fails that check.")
 )
 
 // Labels of volumes.

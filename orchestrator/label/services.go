@@ -68,6 +68,8 @@ var (
 		"Publishes ports and routes only on these interfaces and addresses. `mesh.publish.8080` restricts one port.")
 	Ingress = balancing.declare("mesh.ingress", "=local", Label{Check: emptyOr("mesh", "prefer", "local", "dsr")},
 		"`local` uses only tasks on the node that the client calls, and `prefer` tries them first. `dsr` enables direct server return.")
+	Primary = balancing.declare("mesh.primary", "=http://:8008/primary", Label{Parser: "primary", Needs: feature.Primaries, private: true},
+		"Clients reach only the task that passes this check: a URL without a host, or a command.")
 	Balance = balancing.declare("mesh.lb", "=rr", Label{Parser: "plan"},
 		"`random2` (default: the less busy of two random tasks), `rr` (round robin), `leastconn` or `maglev` (consistent hashing).")
 	Protocol = balancing.declare(protocolKey, "=8080/http,50051/grpc", Label{Check: checkProtocols},

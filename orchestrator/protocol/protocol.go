@@ -208,6 +208,15 @@ type Assignment struct {
 	LogLimit int64 `json:",omitempty"`
 	// Reload is set until the managers know its result.
 	Reload Reload `json:",omitzero"`
+	// Claim is the one that the managers have. The node reports its own until the two are equal.
+	Claim Claim `json:",omitzero"`
+}
+
+// Claim is the result of checking whether a task is the primary of its service. It is zero before the first check.
+type Claim struct {
+	Passes bool `json:",omitempty"`
+	// Failure says why the check fails. It quotes no output.
+	Failure string `json:",omitempty"`
 }
 
 // EndpointState is the state of an endpoint for load balancing.
@@ -302,9 +311,15 @@ type Service struct {
 	Wait time.Duration `json:",omitempty"`
 	// Sleeping says that no task gets new connections, even if it still serves.
 	Sleeping bool `json:",omitempty"`
+	// OnlyPrimary says that only the task with the ID Primary gets connections. That is "" while there is none.
+	OnlyPrimary bool   `json:",omitempty"`
+	Primary     string `json:",omitempty"`
 	// Policy is the effective policy of the service's tasks, with defaults and implied rules.
 	Policy policy.Policy `json:",omitzero"`
 }
+
+// LeadsTo reports whether the clients of the service may reach one of its tasks.
+func (s Service) LeadsTo(task string) bool { return !s.OnlyPrimary || s.Primary == task }
 
 // Endpoint is a task or attachment on one network.
 type Endpoint struct {
@@ -348,6 +363,8 @@ type StatusUpdate struct {
 	Exposed []uint16 `json:",omitempty"`
 	// Marks are those of the volumes that the task writes to, unless its assignment has them. They are set once it starts.
 	Marks mark.Set `json:",omitempty"`
+	// Claim replaces the stored one, unless it is zero.
+	Claim Claim `json:",omitzero"`
 }
 
 // Ack has the revision of each network that the sender's kernel holds.

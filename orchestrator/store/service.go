@@ -41,6 +41,15 @@ type Service struct {
 	Schedule *Schedule `json:",omitempty"`
 	// Confined has the references of its current and previous spec that stay within its stack.
 	Confined Confined `json:",omitzero"`
+	// Primary is set by the leader while the service has label.Primary.
+	Primary Primary `json:",omitzero"`
+}
+
+// Primary says which task gets the connections of a service.
+type Primary struct {
+	// Task is its ID and Name its name, or both are "" while there is none.
+	Task, Name string `json:",omitempty"`
+	Since      time.Time
 }
 
 // Confined has the references by name that restricted users have written. A name may get its service long after it was checked.

@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes/database"
 )
@@ -56,6 +57,8 @@ type Task struct {
 	OneOff *OneOff `json:",omitempty"`
 	// Serves is set if the task runs a database server on storage that nodes share. Earlier versions ignore it.
 	Serves *database.Claim `json:",omitempty"`
+	// Claim is what its node has last reported about label.Primary. Service.Primary says who gets the connections.
+	Claim protocol.Claim `json:",omitzero"`
 	// Reload is the last reload of the task, or nil.
 	Reload *Reload `json:",omitempty"`
 	// Exposed are the TCP ports that the image names. The HTTP entry leads requests there.

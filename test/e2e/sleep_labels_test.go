@@ -84,6 +84,7 @@ var sleepCases = []sleepCase{
 	{label: "mesh.ingress=local", ways: "host local call"},
 	{label: "mesh.ingress=prefer"},
 	{label: "mesh.ingress=dsr"},
+	{label: "mesh.primary=http://:8080/", refused: "no task runs"},
 	{label: "mesh.lb=rr"},
 	{label: "mesh.lb=leastconn"},
 	{label: "mesh.lb=maglev"},

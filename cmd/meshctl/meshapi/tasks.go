@@ -14,6 +14,8 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 )
 
 // tasks is the part of the client that is needed to find a task.
@@ -44,6 +46,11 @@ func RunningTask(ctx context.Context, api tasks, ref string) (swarm.Task, error)
 		running := slices.DeleteFunc(found.Items, func(t swarm.Task) bool {
 			return try.slot != 0 && t.Slot != try.slot || !HasProcess(t)
 		})
+		if try.filter == "service" && try.slot == 0 {
+			if running, err = onlyPrimary(running, ref); err != nil {
+				return swarm.Task{}, err
+			}
+		}
 		if len(running) > 0 {
 			return preferLocal(ctx, api, running), nil
 		}
@@ -52,6 +59,17 @@ func RunningTask(ctx context.Context, api tasks, ref string) (swarm.Task, error)
 		}
 	}
 	return swarm.Task{}, fmt.Errorf("no running task or service %s: meshctl service ps shows the reason", ref)
+}
+
+// onlyPrimary returns the primary among the tasks of a service, or all if they have no roles. A write must not get a replica.
+func onlyPrimary(all []swarm.Task, service string) ([]swarm.Task, error) {
+	if i := slices.IndexFunc(all, func(t swarm.Task) bool { return t.Labels[label.Role] == primary.Primary }); i >= 0 {
+		return all[i : i+1], nil
+	}
+	if i := slices.IndexFunc(all, func(t swarm.Task) bool { return t.Labels[label.Role] != "" }); i >= 0 {
+		return nil, fmt.Errorf("service %s has no primary at the moment: try again, or name one of its tasks, such as %s", service, all[i].ID)
+	}
+	return all, nil
 }
 
 // HasProcess reports whether the container of a task runs. It need not be healthy yet.

@@ -8,10 +8,12 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/streams"
 	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // CLI gives all commands an API client whose answers are safe to print to a terminal,
@@ -118,6 +120,9 @@ func (a terminalAPI) TaskList(ctx context.Context, o client.TaskListOptions) (cl
 	for i, t := range r.Items {
 		if a.cli.listsTasks && t.Status.Message == report.Sleeping {
 			r.Items[i].Status.State = report.Sleeping
+		}
+		if role := t.Labels[label.Role]; a.cli.listsTasks && role != "" {
+			r.Items[i].Status.State += swarm.TaskState(" (" + role + ")")
 		}
 	}
 	return escapeResponse(a, r, err)

@@ -26,7 +26,7 @@ var labelTable = map[label.Place]struct{ free, checked, kept, admins []string }{
 			label.Volume, label.VolumeMove, label.VolumeKeep, label.BackupBefore, label.BackupMode, label.BackupMaxPause, label.BackupMayShrink,
 			label.Publish, label.Ingress, label.Balance, label.Affinity, label.Locality, label.Eject, label.EjectFor, label.Weight,
 			label.Protocol, label.UpdateErrors, label.AllowFrom, label.ScheduleTimezone, label.ScheduleMissed, label.ScheduleHistory,
-			label.Timeout,
+			label.Timeout, label.Primary,
 			label.Idle, label.IdleWait, label.Scale, label.ScaleTarget, label.DataNode, label.ImageFacts, label.Stopped, label.Restarted,
 			label.HTTPPath, label.HTTPMatch, label.HTTPStrip, label.HTTPPort, label.HTTPProtocol, label.HTTPTLS, label.HTTPUsers, label.HTTPAllow,
 			label.HTTPForwardAuthHeaders, label.HTTPPublish, label.HTTPBlock, label.HTTPMaxBody, label.HTTPTimeout, label.HTTPRate,
@@ -46,7 +46,7 @@ var labelTable = map[label.Place]struct{ free, checked, kept, admins []string }{
 		free:    []string{label.Files, label.Compose, label.Expose},
 		kept:    []string{label.ContainerName}, // an admin's "docker exec" goes to that name
 		checked: []string{label.API, label.OneOff, label.PreStart},
-		admins:  []string{label.Privileged, label.Devices, label.EngineSocket},
+		admins:  []string{label.Privileged, label.Devices, label.EngineSocket, label.Role, label.RoleCheck},
 	},
 	label.OnVolume:  {free: []string{label.Directory}},
 	label.OnNetwork: {free: []string{label.Policy}, admins: []string{label.EngineNetwork}}, // the strictest default applies

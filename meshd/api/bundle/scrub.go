@@ -29,7 +29,7 @@ var (
 	swarmToken = regexp.MustCompile(`SWM(TKN|KEY)-[\w+/=-]+`)
 	// The values of other labels are hidden, and so are those that have commands.
 	publicLabel   = regexp.MustCompile(`^(mesh|traefik|com\.docker)\.`)
-	commandLabels = []string{label.PreStart, label.BackupBefore, label.ImageFacts}
+	commandLabels = []string{label.PreStart, label.BackupBefore, label.Primary, label.ImageFacts}
 )
 
 // minPrivate is the length from which a value is searched in messages. Shorter ones, such as "true", would match by chance.

@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/forward"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -39,6 +40,8 @@ type task struct {
 	id, name string
 	slot     int
 	node     *store.Node
+	// primaryOf is the ID of its service if it was chosen for being the primary.
+	primaryOf string
 }
 
 // connect opens a stream to a healthy task, if possible to the one with the preferred ID. It waits for one for forward.Patience.
@@ -48,9 +51,12 @@ func connect(ctx context.Context, c member.Control, to forward.Target, preferred
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not reached within %v", patience))
 	defer cancel()
 	for refusedSince := time.Now(); ; {
-		_, tasks, err := find(ctx, c, to.Name)
+		s, tasks, err := find(ctx, c, to.Name)
 		if err != nil {
 			return nil, task{}, err
+		}
+		if len(tasks) == 0 && primary.Used(s) && s.Primary.Task == "" {
+			return nil, task{}, fault.New(http.StatusBadGateway, "service %s has no primary at the moment", s.Spec.Name)
 		}
 		if i := slices.IndexFunc(tasks, func(t task) bool { return t.id == preferred }); i > 0 {
 			tasks[0], tasks[i] = tasks[i], tasks[0]
@@ -66,6 +72,15 @@ func connect(ctx context.Context, c member.Control, to forward.Target, preferred
 			return nil, task{}, fault.New(http.StatusBadGateway, "%v", err)
 		}
 	}
+}
+
+// closeWhenDemoted closes a connection to a primary when the task is none any more, or when ctx ends.
+func closeWhenDemoted(ctx context.Context, state *store.Store, t task, conn net.Conn) {
+	defer conn.Close()
+	_ = state.Await(ctx, func(v *store.View) bool { // it fails only with ctx
+		s := v.Service(t.primaryOf)
+		return primary.Used(s) && s.Primary.Task != t.id
+	})
 }
 
 // dialAny tries tasks in their order. Its error is a refusal only if all have refused.
@@ -103,14 +118,18 @@ func healthyTasks(v *store.View, name string, u access.User) (*store.Service, []
 	replicated := s.Spec.Mode.Replicated
 	exists := slot == 0 || replicated != nil && replicated.Replicas != nil && uint64(slot) <= *replicated.Replicas
 	var out []task
+	var primaryOf string
+	if slot == 0 && primary.Used(s) {
+		primaryOf = s.ID
+	}
 	for _, t := range v.TasksOfService(s.ID) {
-		if slot != 0 && t.Slot != slot || t.Hook() {
+		if slot != 0 && t.Slot != slot || t.Hook() || primaryOf != "" && t.ID != s.Primary.Task {
 			continue
 		}
 		exists = true // scaling down leaves gaps between slots
 		n := v.Node(t.NodeID)
 		if !s.Asleep() && tasklife.Serves(t) && tasklife.Wanted(t) && n != nil && n.Status.State != swarm.NodeStateDown {
-			out = append(out, task{t.ID, tasklife.Name(v, t), t.Slot, n})
+			out = append(out, task{t.ID, tasklife.Name(v, t), t.Slot, n, primaryOf})
 		}
 	}
 	if !exists {

@@ -143,6 +143,9 @@ func (s *session) open(w http.ResponseWriter, r *http.Request, c member.Control,
 		s.last.Store(target.Name, t.id)
 		w.Header().Set(audit.Object, t.name)
 	}
+	if t.primaryOf != "" {
+		background.Go(func() { closeWhenDemoted(r.Context(), c.Store(), t, conn) })
+	}
 	return conn, err
 }
 

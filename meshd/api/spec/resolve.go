@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/egress"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/leader/autoscale"
 	"github.com/meshd/meshd/orchestrator/limits"
@@ -76,6 +77,9 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		return err
 	}
 	if err := exposure.CheckRestrictedPorts(v, spec, v.Service(selfID)); err != nil {
+		return err
+	}
+	if err := primary.Admit(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
 	if err := elastic.AdmitIdle(v, spec, v.Service(selfID)); err != nil {

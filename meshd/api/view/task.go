@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -25,7 +26,7 @@ import (
 // returns addresses as Docker does, because programs such as Prometheus use each of them as a target.
 func Task(v *store.View, t *store.Task) swarm.Task {
 	out := v.JoinTask(t)
-	out.Labels, out.DesiredState = wire.OrEmpty(out.Labels), tasklife.Desired(t)
+	out.Labels, out.DesiredState = wire.OrEmpty(primary.Labels(v.Service(t.ServiceID), t)), tasklife.Desired(t)
 	if tasklife.Sleeps(v.Service(t.ServiceID), t) {
 		out.Status.Message = report.Sleeping
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -38,6 +39,7 @@ func All() []Judge {
 		nodeJudge(),
 		serviceJudge(),
 		eachService(wasScaled, judgeScaling),
+		eachService(primary.Used, judgePrimarySupport),
 		wholeTopic(nil, judgeSize),
 		wholeTopic(nil, judgeLevel),
 		wholeTopic(nil, judgeRoot),

@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -431,3 +432,8 @@ func (e *Engine) Review(context.Context, string) (agent.Review, error) { return 
 
 // HasClients implements agent.Runner.
 func (e *Engine) HasClients(context.Context, string) bool { return e.Clients.Load() }
+
+// CheckPrimary implements agent.Runner. Each container passes.
+func (*Engine) CheckPrimary(context.Context, string, int, primary.Check) (string, error) {
+	return "", nil
+}

@@ -49,6 +49,8 @@ func (r *results) observe(e store.Event) {
 	case *store.Service:
 		if e.New == nil {
 			delete(r.failed, o.ID)
+		} else if o.Primary.Task != "" {
+			stack = r.failed[o.ID]
 		}
 	}
 	if stack != "" && r.trials[stack] == nil {

@@ -235,7 +235,7 @@ func (sum survey) culprit() *swarm.Task {
 	return &sum.worst.task
 }
 
-// obstacle returns why the change has not succeeded, or "". stuck is set if it needs a node that the cluster does not have.
+// obstacle returns why the change has not succeeded, or "". stuck is set if it lacks a node or a primary.
 func (sum survey) obstacle(o Observation) (text string, stuck bool) {
 	outdated, stopping := o.outdated(), o.stopping()
 	switch {
@@ -260,5 +260,5 @@ func (sum survey) obstacle(o Observation) (text string, stuck bool) {
 	case stopping != nil:
 		return o.name(*stopping) + " is stopping", false
 	}
-	return "", false
+	return o.lacksPrimary(), true
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -42,6 +43,7 @@ func Observe(s *store.Service, tasks []*store.Task) Observation {
 			continue
 		}
 		t := stored.Task
+		t.Labels = primary.Labels(s, stored)
 		if t.DesiredState, o.Reasons[t.ID] = tasklife.Desired(stored), stored.Why(); tasklife.Sleeps(s, stored) {
 			o.Reasons[t.ID] |= reasons.Sleeping
 		}
@@ -169,6 +171,18 @@ func (o Observation) stopping() *swarm.Task {
 	return find(o.All, func(t swarm.Task) bool {
 		return t.Status.State == swarm.TaskStateRunning && !wanted(t) && t.Labels[label.Scale] == "" && placement.Reached(o.Nodes[t.NodeID])
 	})
+}
+
+// lacksPrimary says why a service with running replicas has no primary, or returns "".
+func (o Observation) lacksPrimary() string {
+	with := func(role string) *swarm.Task {
+		return find(o.All, func(t swarm.Task) bool { return t.Labels[label.Role] == role })
+	}
+	t := with(primary.Replica)
+	if t == nil || with(primary.Primary) != nil {
+		return ""
+	}
+	return fmt.Sprintf("no task passes the check in %s (%s: %s)", label.Primary, o.name(*t), cmp.Or(t.Labels[label.RoleCheck], "no result"))
 }
 
 // name returns a text such as "task web.2 on node1".

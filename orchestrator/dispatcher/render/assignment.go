@@ -21,7 +21,7 @@ import (
 // gone after a restart.
 func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	out := protocol.Assignment{Task: v.JoinTask(t), Beside: t.Beside, WayOut: t.WayOut, Fenced: t.Fenced, Standby: tasklife.In(t, tasklife.Standby)}
-	out.Early = tasklife.In(t, tasklife.Standby|tasklife.Waiting)
+	out.Early, out.Claim = tasklife.In(t, tasklife.Standby|tasklife.Waiting), t.Claim
 	for i, a := range out.Task.NetworksAttachments {
 		out.Task.NetworksAttachments[i].Network = networkReference(a.Network)
 	}

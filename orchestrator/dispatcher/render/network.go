@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/egress"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -141,6 +142,7 @@ func ListsNetwork(list []swarm.NetworkAttachmentConfig, n *store.Network) bool {
 func Service(v *store.View, s *store.Service, n *store.Network) protocol.Service {
 	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: label.WithoutPrivate(s.Active().Labels), Policy: netpolicy.Service(s).Policy(v)}
 	out.Wait, out.Sleeping = elastic.Sleeps(s).Wait, s.Sleep != nil
+	out.OnlyPrimary, out.Primary = primary.Used(s), s.Primary.Task
 	if n.Spec.Ingress {
 		out.Ports = openPorts(s)
 		if label.AsksHTTP(s.Active().Labels) {
@@ -257,7 +259,7 @@ func containerName(v *store.View, t *store.Task) string {
 func SameService(a, b *store.Service) bool {
 	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) && label.SameForAllNodes(a.Spec.Labels, b.Spec.Labels) &&
 		reflect.DeepEqual(a.Endpoint, b.Endpoint) && slices.Equal(volumeSources(a), volumeSources(b)) &&
-		reflect.DeepEqual(a.Confined, b.Confined) &&
+		reflect.DeepEqual(a.Confined, b.Confined) && a.Primary.Task == b.Primary.Task &&
 		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) && elastic.Sleeps(a) == elastic.Sleeps(b) && (a.Sleep == nil) == (b.Sleep == nil) &&
 		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b)
 }

@@ -94,7 +94,7 @@ func (l *Loop) moveOne(ctx context.Context, id string, now time.Time) (again tim
 			again = l.nodeSettlesAt(s, now)
 			return nil
 		}
-		moving := newestOn(tasks, from.ID)
+		moving := newestOn(slices.DeleteFunc(tasks, func(t *store.Task) bool { return t.ID == s.Primary.Task }), from.ID)
 		if moving == nil {
 			return nil // the loop is behind the store, and the pending events trigger another check
 		}

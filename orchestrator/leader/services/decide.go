@@ -70,7 +70,7 @@ func decide(s snapshot) decision {
 		return d
 	}
 	r := newReconciler(s)
-	if r == nil {
+	if r == nil || choosePrimary(s, &d) { // its changes lead to another decision
 		return d
 	}
 	g := gate{r.cycle, &r.data, &r.evictor, &d}

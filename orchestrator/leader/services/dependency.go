@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -104,6 +105,9 @@ func (g gate) checkDependency(s *store.Service, dep order.Dependency) (ready boo
 	p := dependency{r.cycle, &r.restarts, dep}
 	if ready, failure = p.checkSlots(r.slots(), g.d); !ready && failure == "" && Paused(s) {
 		failure = "has paused its update"
+	}
+	if dep.Condition == order.Healthy && !dep.Optional && primary.Used(s) { // nodes need a moment to learn of a new one
+		ready = ready && s.Primary.Task != "" && g.now.Sub(s.Primary.Since) >= dependencyPoll
 	}
 	return ready, failure
 }

@@ -153,6 +153,9 @@ func (r *reconciler) scaleDown(slots []*slot, want int) (kept, surplus []*slot) 
 	if len(slots) <= want {
 		return slots, nil
 	}
+	if i := slices.IndexFunc(slots, r.hasPrimary); i >= 0 {
+		slots[i].busy = 1
+	}
 	owned := volumes.Owned(r.service.Spec.Mode, r.template)
 	if i := slices.IndexFunc(slots, r.data.inSlot); i >= 0 && want > 0 && !slices.ContainsFunc(owned, volumes.PerSlot) {
 		kept, surplus = split(slices.Delete(slices.Clone(slots), i, i+1), want-1)

@@ -35,7 +35,7 @@ type slot struct {
 	stranded bool
 	// inUse is set if the slot has or just had such a task. It keeps its number, on which the names of its volumes may depend.
 	inUse bool
-	// busy is 1 if Shrink knows that its task has clients, and otherwise 0.
+	// busy is 1 if a scale-down knows that its task has clients, and otherwise 0.
 	busy int
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/images/sources"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -72,7 +73,7 @@ func (u *updater) reconcileUpdate(slots []*slot, d *decision) {
 		u.status.handleFailure(r.failed[0], r.config.FailureAction)
 	case u.mayBeBroken(), len(r.outdated) > 0 && u.heldByVerdict():
 	case len(r.outdated) > 0:
-		u.updateMore(r, d)
+		u.updateMore(u.primaryLast(r, slots), d)
 	case r.waiting, r.updating > 0, !u.completeWithout(len(r.unplaced), slots):
 	case r.givenUp != nil:
 		u.status.handleFailure(r.givenUp, swarm.UpdateFailureActionPause)
@@ -191,6 +192,22 @@ func latest(a, b time.Time) time.Time {
 		return a
 	}
 	return b
+}
+
+// primaryLast narrows the update of a service with a primary to one task at a time. A running task is replaced only while all new ones are
+// healthy, and the primary after all others.
+func (u *updater) primaryLast(r rollout, slots []*slot) rollout {
+	if !primary.Used(u.service) {
+		return r
+	}
+	unwell := slices.ContainsFunc(slots, func(s *slot) bool { return !s.running && slices.ContainsFunc(s.tasks, u.isCurrent) })
+	others := len(r.outdated) > 1
+	r.outdated = slices.DeleteFunc(r.outdated, func(s *slot) bool { return s.running && (unwell || others && u.hasPrimary(s)) })
+	if r.config.Parallelism = 1; slices.ContainsFunc(r.outdated, func(s *slot) bool { return !s.running }) {
+		// Members that are down may need each other to become healthy.
+		r.outdated, r.config.Parallelism = slices.DeleteFunc(r.outdated, func(s *slot) bool { return s.running }), 0
+	}
+	return r
 }
 
 // updateMore begins to update as many further slots as the parallelism allows.

@@ -18,6 +18,7 @@ var (
 	Compose       = Feature{Plugin: "compose"}           // tasks of projects follow Compose's rules
 	LocalNetworks = Feature{Plugin: "local-networks"}    // networks that each node creates itself
 	NetworkPolicy = Feature{Plugin: "network-policy"}    // it also depends on the kernel
+	Primaries     = Feature{Plugin: "primaries"}         // a name leads only to the task that passes a check
 	Routing       = Feature{Plugin: "routing"}           // floating addresses, fixed source addresses, multicast, tasks as routers
 	TimeLimits    = Feature{Plugin: "time-limits"}       // tasks of jobs are stopped after some time
 	Waking        = Feature{Plugin: "waking"}            // connections wait for a sleeping service, which needs eBPF

@@ -20,18 +20,27 @@ import (
 // MaxOutput is how much of a command's output an error quotes, in bytes.
 const MaxOutput = 512
 
-// backupMark is in the environment of the commands of BeforeBackup.
-const backupMark = "MESH_BACKUP=1"
+// These marks are in the environment of the commands of BeforeBackup and of Check.
+const backupMark, checkMark = "MESH_BACKUP=1", "MESH_CHECK=1"
+
+// Check runs a command in a container, and returns its exit code. The command is killed when ctx ends.
+func (e *Client) Check(ctx context.Context, id string, command []string) (int, error) {
+	code, err := e.Exec(ctx, id, client.ExecCreateOptions{Cmd: command, Env: []string{checkMark}}, io.Discard)
+	if err != nil {
+		e.killMarked(context.WithoutCancel(ctx), id, checkMark)
+	}
+	return code, Classify(err)
+}
 
 // BeforeBackup runs a shell command in a container. If it fails, the error has the end of its output. The command is killed when ctx
 // ends. So is one that an earlier meshd has left, since two would write to the same dump.
 func (e *Client) BeforeBackup(ctx context.Context, id, command string) error {
-	e.killMarked(ctx, id)
+	e.killMarked(ctx, id, backupMark)
 	var output tail
 	code, err := e.Exec(ctx, id, client.ExecCreateOptions{Cmd: []string{"/bin/sh", "-c", command}, Env: []string{backupMark}}, &output)
 	switch {
 	case err != nil:
-		e.killMarked(context.WithoutCancel(ctx), id)
+		e.killMarked(context.WithoutCancel(ctx), id, backupMark)
 		return Classify(err)
 	case code != 0 && len(output) == 0:
 		return fmt.Errorf("exit code %d", code)
@@ -41,8 +50,8 @@ func (e *Client) BeforeBackup(ctx context.Context, id, command string) error {
 	return nil
 }
 
-// killMarked kills the process groups of a container's commands with backupMark. The engine has no call for that.
-func (e *Client) killMarked(ctx context.Context, id string) {
+// killMarked kills the process groups of a container's commands with a mark. The engine has no call for that.
+func (e *Client) killMarked(ctx context.Context, id, mark string) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	c, err := e.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
@@ -51,11 +60,14 @@ func (e *Client) killMarked(ctx context.Context, id string) {
 	}
 	for _, exec := range c.Container.ExecIDs {
 		state, err := e.API().ExecInspect(ctx, exec, client.ExecInspectOptions{})
-		if err == nil && state.Running && state.PID > 1 && procHas(state.PID, "cgroup", c.Container.ID) && procHas(state.PID, "environ", backupMark) {
+		if err == nil && state.Running && InContainer(state.PID, c.Container.ID) && procHas(state.PID, "environ", mark) {
 			_ = syscall.Kill(-state.PID, syscall.SIGKILL) // fails if it has ended
 		}
 	}
 }
+
+// InContainer reports whether a process belongs to the container with a full ID.
+func InContainer(pid int, id string) bool { return pid > 1 && procHas(pid, "cgroup", id) }
 
 // procHas reports whether a file about a process contains a text.
 func procHas(pid int, file, text string) bool {

@@ -18,6 +18,13 @@ const levels: Record<string, Level> = {
 /** taskLevel returns the health of a task. A task that waits for a node and has an error cannot start. */
 export const taskLevel = (t: Task): Level => levels[t.state] ?? (t.error ? "warning" : "busy")
 
+/** stateOf returns the state of a task, with its role if its service has a primary. */
+export function stateOf(t: Task): string {
+  const primary = live.service.value.get(t.service ?? "")?.primary
+  if (primary === undefined || t.state !== "running" || t.desired !== "running") return t.state
+  return `running (${primary === t.id ? "primary" : "replica"})`
+}
+
 /** isOver reports whether a task has stopped for good. */
 export const isOver = (t: Task) =>
   ["complete", "failed", "rejected", "orphaned", "shutdown", "remove"].includes(t.state)

@@ -76,6 +76,8 @@ export interface Service {
   /** once is set if it runs to completion, like a migration. */
   once?: boolean
   sleeping?: boolean
+  /** The ID of the task that gets all connections, or "" while there is none. Most services share them. */
+  primary?: string
   wanted?: number
   running?: number
   completed?: number

@@ -5,7 +5,7 @@ import { hasRole } from "../data/api"
 import { byName, bytes, count, memory, number, percent } from "../data/format"
 import { healthOfNode } from "../data/health"
 import { live } from "../data/state"
-import { isOver, taskLevel, titleOf, useTasks } from "../data/tasks"
+import { isOver, stateOf, taskLevel, titleOf, useTasks } from "../data/tasks"
 import type { Node, Task } from "../data/types"
 import { Facts, Labels } from "../parts/facts"
 import { Status } from "../parts/health"
@@ -90,7 +90,7 @@ const columns: Column<Task>[] = [
   },
   {
     head: "Status",
-    cell: t => <Status level={taskLevel(t)} says={t.state} />,
+    cell: t => <Status level={taskLevel(t)} says={stateOf(t)} />,
     sort: (a, b) => byName(a.state, b.state),
   },
   { head: "Since", cell: t => <Ago time={t.since} suffix="" />, sort: (a, b) => byName(b.since, a.since) },

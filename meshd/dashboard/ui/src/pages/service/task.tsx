@@ -2,7 +2,7 @@ import { SquareTerminal } from "lucide"
 import { get, mayDeploy } from "../../data/api"
 import { count, imageName } from "../../data/format"
 import { live } from "../../data/state"
-import { taskLevel } from "../../data/tasks"
+import { stateOf, taskLevel } from "../../data/tasks"
 import type { Task } from "../../data/types"
 import { openDialog } from "../../parts/dialog"
 import { Facts } from "../../parts/facts"
@@ -55,7 +55,7 @@ export const EarlierTasks = ({ tasks }: { tasks: Task[] }) => (
     <ul>
       {tasks.map(t => (
         <li key={t.id}>
-          <Status level={taskLevel(t)} says={t.state} />
+          <Status level={taskLevel(t)} says={stateOf(t)} />
           <span>
             {t.error ?? t.message}
             {t.exitCode ? ` (exit code ${t.exitCode})` : ""}

@@ -2,7 +2,7 @@ import { ChevronRight } from "lucide"
 import { useState } from "preact/hooks"
 import { byName, count, memory, processor } from "../../data/format"
 import { worse } from "../../data/health"
-import { type Slot, slotsOf, taskLevel, useTasks } from "../../data/tasks"
+import { type Slot, slotsOf, stateOf, taskLevel, useTasks } from "../../data/tasks"
 import type { Service } from "../../data/types"
 import { currentUsage, type Usage, type UsageReport } from "../../data/usage"
 import { Status } from "../../parts/health"
@@ -87,7 +87,7 @@ function SlotRow({ slot, start, usage, report }: SlotProps) {
           <Icon of={ChevronRight} size={14} />
           {slot.name}
         </span>
-        <Status level={taskLevel(newest)} says={newest.state} />
+        <Status level={taskLevel(newest)} says={stateOf(newest)} />
         <span class="node">{nodeName(newest)}</span>
         <span class="number">{processor(usage?.CPU)}</span>
         <span class="number">{memory(usage?.Memory)}</span>

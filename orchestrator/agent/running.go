@@ -8,10 +8,13 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/agent/claim"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
+
+// This file has what a worker does while its task runs: reloads, and the checks for a primary.
 
 // awaitExit is Runner.Wait. Meanwhile it reloads the task when its assignment asks for that.
 func (w *worker) awaitExit(ctx context.Context) (exit Exit, err error) {
@@ -67,4 +70,42 @@ func fileVersionsOf(t protocol.Assignment) string {
 		return c.Labels[label.Files]
 	}
 	return ""
+}
+
+// check returns the value of label.Primary while the task has to be checked, or else "".
+func (w *worker) check() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.gone || w.status.State != swarm.TaskStateRunning || w.status.ContainerStatus == nil || !isReplica(w.task.Task) {
+		return ""
+	}
+	return w.task.Service.Labels[label.Primary]
+}
+
+func (w *worker) beginChecks() {
+	if w.check() != "" {
+		w.checks.Wake()
+	}
+}
+
+func (w *worker) watchClaim(ctx context.Context) {
+	c := w.current().ContainerStatus
+	claim.Watch(ctx, w.agent.cfg.Runner, claim.Task{Container: c.ContainerID, PID: c.PID, Check: w.check, Report: w.setClaim})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.claim = protocol.Claim{}
+}
+
+// setClaim tells the data plane of a result at once, and the managers until they have it.
+func (w *worker) setClaim(c protocol.Claim) {
+	w.mu.Lock()
+	known := c == w.claim && c == w.task.Claim
+	w.claim = c
+	w.mu.Unlock()
+	if w.agent.cluster.setFailing(w.id, !c.Passes) {
+		w.agent.updateView()
+	}
+	if !known {
+		w.agent.reports.putNewest(w.update)
+	}
 }

@@ -1,0 +1,110 @@
+// Package reset ends the connections to a former primary.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// A load balancer resets a connection whose backend is gone at its next packet. A client that is idle, or waits for a response, sends none.
+// So it is tickled into sending one. That does no harm to connections to the task's own address, such as those of replication. The server
+// does not see the reset, and gets keepalives instead, so that it releases its locks.
+package reset
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/sockdiag"
+)
+
+const (
+	// Packets get lost, and Linux responds to only two tickles a second.
+	rounds, pause = 3, time.Second
+	// silence is the time after which the server probes a client.
+	silence = 2 * time.Second
+)
+
+// Resetter follows the primaries that a node's load balancer leads to.
+type Resetter struct {
+	// Namespace opens the network namespace of the container with an address. It returns nil if the node has none.
+	Namespace func(vni uint32, addr netip.Addr) (*os.File, error)
+	Flows     func() ([]ebpf.Flow, error)
+	Logger    *slog.Logger
+
+	last []plan.Primary
+	sync.WaitGroup
+}
+
+// Follow takes the state that the load balancer has just got. It works in the background, which Wait waits for.
+func (r *Resetter) Follow(ctx context.Context, now []plan.Primary, containers []ipvs.Client) {
+	former := slices.DeleteFunc(slices.Clone(r.last), func(p plan.Primary) bool { return slices.Contains(now, p) })
+	if r.last = now; len(former) == 0 {
+		return
+	}
+	r.Go(func() {
+		for i := 0; i < rounds && (i == 0 || tick.Sleep(ctx, pause)); i++ {
+			if err := cmp.Or(r.inside(former, containers), r.outside(former)); err != nil {
+				r.Logger.Warn("cannot reset all idle connections to a former primary", "error", err)
+			}
+		}
+	})
+}
+
+// inside handles the clients of virtual IPs, and the server.
+func (r *Resetter) inside(former []plan.Primary, containers []ipvs.Client) (err error) {
+	for _, p := range former {
+		for _, c := range containers {
+			for _, a := range c.Addrs {
+				if a.VNI == p.VNI && a.Addr != p.Addr {
+					err = cmp.Or(err, r.inContainer(a.Addr, p))
+				}
+			}
+		}
+		err = cmp.Or(err, r.inContainer(p.Addr, p))
+	}
+	return err
+}
+
+func (r *Resetter) inContainer(own netip.Addr, p plan.Primary) error {
+	ns, err := r.Namespace(p.VNI, own)
+	if ns == nil {
+		return err
+	}
+	defer ns.Close()
+	served := map[sockdiag.Socket]time.Duration{}
+	err = link.InContainer(ns, func() error {
+		return sockdiag.EachConnection(own, func(_ *sockdiag.Conn, s sockdiag.Socket) {
+			if to := s.Remote.Addr(); to == p.Addr || to == p.VIP {
+				_ = sockdiag.Tickle(s.Remote, s.Local) // like a loss on the way
+			}
+			if own == p.Addr {
+				served[s] = silence
+			}
+		})
+	})
+	if len(served) > 0 {
+		return sockdiag.KeepAlive(ns, served)
+	}
+	return err
+}
+
+// outside handles the clients of published ports, of which the HTTP proxy is one.
+func (r *Resetter) outside(former []plan.Primary) error {
+	flows, err := r.Flows()
+	for _, f := range flows {
+		published := f.Origin != ebpf.OriginContainer || f.Key.Port != 0
+		lost := slices.ContainsFunc(former, func(p plan.Primary) bool { return p.Addr == f.Backend.Addr() })
+		if published && lost && f.Protocol == ipvs.TCP && !f.Closing {
+			_ = sockdiag.Tickle(f.To, f.Client) // as above
+		}
+	}
+	return err
+}

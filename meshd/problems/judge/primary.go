@@ -1,0 +1,56 @@
+package judge
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/primary"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// maxElection is how long a database may need to agree on its primary. The lease in Patroni's sample lasts 30 s.
+const maxElection = 45 * time.Second
+
+// unclearPrimary reports a service whose tasks run, and of which none or several pass the check of label.Primary.
+func (sc *serviceCase) unclearPrimary() *Finding {
+	s := sc.service
+	if !primary.Used(s) {
+		return nil
+	}
+	runs := slices.DeleteFunc(sc.TasksOfService(s.ID), func(t *store.Task) bool { return !primary.Runs(sc.View, t) || !tasklife.Wanted(t) })
+	if len(runs) == 0 {
+		return nil
+	}
+	first := slices.MinFunc(runs, func(a, b *store.Task) int { return a.Status.Timestamp.Compare(b.Status.Timestamp) })
+	f := &Finding{Problem: store.Problem{Severity: store.SeverityError}}
+	switch all := primary.Claimants(sc.View, s); {
+	case s.Primary.Task == "" && sc.Passed(s.Primary.Since.Add(maxElection)) && sc.Passed(first.Status.Timestamp.Add(maxElection)):
+		f.Reason, f.Task, f.Brief = "no_primary", first.ID, " has no primary"
+		f.Cause = fmt.Sprintf("%s, so its clients are refused: no task passes the check in %s (%s)", f.Brief, label.Primary,
+			cmp.Or(first.Claim.Failure, "no result"))
+		f.Advice = fmt.Sprintf("correct the check, or see why the database elects none: `meshctl service logs --tail 20 %s`", s.Spec.Name)
+	case len(all) > 1 && tasklife.Wanted(all[1]) && sc.Passed(all[1].UpdatedAt.Add(maxElection)):
+		f.Reason, f.Task, f.Brief = "several_primaries", all[1].ID, " has several primaries"
+		f.Cause = fmt.Sprintf("%s: %s has the clients, but %s also passes the check in %s", f.Brief, tasklife.Name(sc.View, all[0]),
+			tasklife.Name(sc.View, all[1]), label.Primary)
+		f.Advice = "make the second one a replica, or correct the check. If the first one stops, clients get the data of the second"
+	default:
+		return nil
+	}
+	return f
+}
+
+// judgePrimarySupport reports nodes that have joined, or gone back to an earlier version, after a service got the label.
+func judgePrimarySupport(q *inquiry, s *store.Service) {
+	q.reads(store.KindNode)
+	if err := primary.Supported(q.View); err != nil {
+		q.Report(Finding{For: maxRecovery, Problem: store.Problem{
+			Subject: OfService(s), Check: "primary", Reason: "primary_ignored", Severity: store.SeverityError,
+			Cause: "older nodes lead the clients of service " + s.Spec.Name + " to all of its tasks", Advice: err.Error(),
+		}})
+	}
+}

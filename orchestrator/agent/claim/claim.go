@@ -1,0 +1,76 @@
+// Package claim checks again and again whether a task is the primary of its service; see package primary.
+//
+// This package is internal to meshd. Other modules should not import it.
+package claim
+
+import (
+	"context"
+	"time"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/orchestrator/label/primary"
+	"github.com/meshd/meshd/orchestrator/protocol"
+)
+
+const (
+	// The pauses between two checks. A command costs the engine a hundred times as much as a request costs.
+	requestPause, commandPause = 500 * time.Millisecond, time.Second
+	timeout                    = 5 * time.Second
+	// A task fails if so many checks in a row have had no result, for so long.
+	maxMisses, maxSilence = 3, 10 * time.Second
+)
+
+// Checker runs checks in containers.
+type Checker interface {
+	// CheckPrimary returns why a container fails a check, or "" if it passes. An error means that the check has no result.
+	CheckPrimary(ctx context.Context, id string, pid int, c primary.Check) (failure string, err error)
+}
+
+// Task is a running task.
+type Task struct {
+	Container string
+	PID       int
+	// Check returns the present value of the label, or "" if the checks are to end.
+	Check func() string
+	// Report gets each result.
+	Report func(protocol.Claim)
+}
+
+// Watch checks a task until ctx or the checks end. An engine that restarts says nothing about the task, which runs on.
+func Watch(ctx context.Context, checker Checker, t Task) {
+	misses, answered := 0, time.Now()
+	for value := t.Check(); value != ""; value = t.Check() {
+		failure, pause, err := t.try(ctx, checker, value)
+		switch misses++; {
+		case ctx.Err() != nil:
+			return
+		case err == nil:
+			misses, answered = 0, time.Now()
+			t.Report(protocol.Claim{Passes: failure == "", Failure: failure})
+		case errdefs.IsUnavailable(err):
+			misses, answered = 0, time.Now()
+		case misses >= maxMisses && time.Since(answered) >= maxSilence:
+			t.Report(protocol.Claim{Failure: "no response"})
+		}
+		tick.Sleep(ctx, pause)
+	}
+}
+
+func (t Task) try(ctx context.Context, checker Checker, value string) (failure string, pause time.Duration, _ error) {
+	c, invalid := primary.Parse(value)
+	if invalid != nil { // an earlier manager has accepted it
+		return "the label is invalid", timeout, nil //nolint:nilerr // that is a result
+	}
+	if pause = commandPause; c.URL != "" {
+		pause = requestPause
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	failure, err := checker.CheckPrimary(ctx, t.Container, t.PID, c)
+	if err != nil && ctx.Err() != nil {
+		err = ctx.Err()
+	}
+	return failure, pause, err
+}

@@ -1,0 +1,49 @@
+package claim
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/label/primary"
+	"github.com/meshd/meshd/orchestrator/protocol"
+)
+
+// script has a letter for each check: it passes, fails, hangs, breaks off, or the engine is down.
+type script struct{ left string }
+
+func (s *script) CheckPrimary(ctx context.Context, _ string, _ int, _ primary.Check) (string, error) {
+	step := s.left[0]
+	switch s.left = s.left[1:]; step {
+	case 'f':
+		return "status 503", nil
+	case 'h':
+		<-ctx.Done()
+		return "", errdefs.ErrUnavailable
+	case 'b':
+		return "", errors.New("connection reset")
+	case 'e':
+		return "", errdefs.ErrUnavailable
+	}
+	return "", nil
+}
+
+func TestOnlyClearResultsCount(t *testing.T) {
+	for checks, want := range map[string]string{
+		"pfp": "pfp", "phphhp": "ppp", "phhh": "pf", "pbbbbp": "pp", "pbbbbbbbbbb": "pf", "peeeeeeeeeeeeeeebp": "pp",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, got := &script{checks}, ""
+			Watch(t.Context(), s, Task{
+				Check:  func() string { return s.left },
+				Report: func(c protocol.Claim) { got += map[bool]string{true: "p", false: "f"}[c.Passes] },
+			})
+			if got != want {
+				t.Errorf("the checks %s gave %s, want %s", checks, got, want)
+			}
+		})
+	}
+}

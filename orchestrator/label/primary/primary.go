@@ -1,0 +1,66 @@
+// Package primary has the rules of label.Primary, by which the name of a database leads to one of its tasks.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// Each node checks its tasks (agent/claim). The leader chooses among those that pass, and stores one ID in the service, so no revision of a
+// network has two primaries. Nodes leave the other tasks out of their load balancers (meshd/plan), and end the connections to a former
+// primary (meshd/dataplane/reset). Nobody promotes a database.
+package primary
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// The values of label.Role.
+const Primary, Replica = "primary", "replica"
+
+// Used reports whether a service leads only to its primary. s may be nil.
+func Used(s *store.Service) bool { return s != nil && s.Active().Labels[label.Primary] != "" }
+
+// Runs reports whether a task is a running replica on a node that can report its checks.
+func Runs(v *store.View, t *store.Task) bool {
+	n := v.Node(t.NodeID)
+	return t.Status.State == swarm.TaskStateRunning && !t.Hook() && n != nil && n.Status.State != swarm.NodeStateDown
+}
+
+// Claimants returns the tasks that pass the check. The first gets the connections: the present primary, or else the one that has waited
+// longest. Tasks that are stopping come last, because they take no new connections.
+func Claimants(v *store.View, s *store.Service) []*store.Task {
+	all := slices.DeleteFunc(v.TasksOfService(s.ID), func(t *store.Task) bool { return !t.Claim.Passes || !Runs(v, t) })
+	rank := func(t *store.Task) (n int) {
+		if !tasklife.Wanted(t) {
+			n = 2
+		}
+		if t.ID != s.Primary.Task {
+			n++
+		}
+		return n
+	}
+	slices.SortFunc(all, func(a, b *store.Task) int {
+		return cmp.Or(rank(a)-rank(b), a.UpdatedAt.Compare(b.UpdatedAt), cmp.Compare(a.ID, b.ID))
+	})
+	return all
+}
+
+// Labels returns the labels of a task with its role, if it has one. s may be nil.
+func Labels(s *store.Service, t *store.Task) map[string]string {
+	if !Used(s) || t.Status.State != swarm.TaskStateRunning || t.Hook() || !tasklife.Wanted(t) {
+		return t.Labels
+	}
+	out := map[string]string{label.Role: Replica}
+	maps.Copy(out, t.Labels)
+	if t.ID == s.Primary.Task {
+		out[label.Role] = Primary
+	} else if t.Claim.Failure != "" {
+		out[label.RoleCheck] = t.Claim.Failure
+	}
+	return out
+}
