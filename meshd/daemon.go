@@ -32,6 +32,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/api"
+	"github.com/meshd/meshd/meshd/api/devices"
 	"github.com/meshd/meshd/meshd/api/forwarding"
 	"github.com/meshd/meshd/meshd/api/nodes"
 	"github.com/meshd/meshd/meshd/api/projects"
@@ -74,6 +75,7 @@ import (
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/attach"
 	"github.com/meshd/meshd/overlay/floating/hook"
+	"github.com/meshd/meshd/overlay/vpn"
 )
 
 // Daemon is one running node.
@@ -94,6 +96,7 @@ type Daemon struct {
 	disk     *disk.Node
 	archives archive.Streams
 	pauser   *pause.Pauser
+	gateway  *vpn.Gateway
 	firewall *firewall.Firewall
 	proxy    *launch.Proxy
 	calls    *redirect.Redirector
@@ -227,6 +230,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			HardwareID: machine.HardwareID(),
 			Floating: floating.Machine{
 				File: cfg.floatingFile(), MovesFile: cfg.movesFile(), Hooks: hook.Dir(cmp.Or(cfg.HookDir, DefaultHookDir)), Dataplane: d.data, Balancer: d.edge,
+				Follows: func(port uint16) bool { return port == d.data.View().VPN.Port },
 			},
 			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: peers, Volumes: d.disk, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
@@ -234,7 +238,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		ForgetProjects: engine.Projects.Forget,
 	})
 	d.Examiner = selftest.New(ctx, selftest.Config{
-		Node: d.Node, Dataplane: d.data, Overlay: d.overlay, Runner: engine, Datapath: path, Balancer: d.edge.Why,
+		Node: d.Node, Dataplane: d.data, Overlay: d.overlay, Runner: engine, Datapath: path, Balancer: d.edge.Why, Gateway: d.gateway.Failure,
 		StateDir: cfg.StateDir, Engine: cfg.Engine, Ports: cfg.ports(), BesideSwarm: cfg.BesideSwarm, PublishOn: cfg.PublishOn, Logger: cfg.Logger,
 	})
 	d.observer, err = observe.New(observe.Config{
@@ -301,7 +305,9 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	d.resolver.SetNext(d.driver.DialEngineResolver)
 	d.resolver.Lookups.OnConfine(d.driver.Reconfine)
 	d.balancer = ipvs.NewReconciler(d.edge, ipvs.ReconcilerConfig{Look: d.edge.CheckInterval(), Logger: cfg.Logger})
+	d.gateway = &vpn.Gateway{Overlay: d.overlay, Open: func(port uint16) { d.firewall.SetVPN(port) }, Logger: cfg.Logger}
 	d.data = dataplane.New(dataplane.Config{
+		Gateway: d.gateway,
 		Overlay: d.overlay, Policy: d.policy, Balancer: d.balancer, Hold: d.held.Set, Resolver: d.resolver,
 		Lookups:   d.resolver.Lookups,
 		Web:       web,
@@ -342,6 +348,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	forwarding.Register(calls, engine.Dial)
 	survey.Register(calls, d.record, d.policy.Flush)
 	calls.HandleFunc("GET "+protocol.PathAddresses, d.serveAddresses)
+	devices.Register(calls, d.gateway.Handshakes)
 	calls.Handle("GET "+users.NodePath, d.users)
 	calls.HandleFunc("GET "+recent.Path, d.proxy.ServeRecent)
 	calls.Handle(disk.OrderPath, d.disk)

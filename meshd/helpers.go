@@ -5,6 +5,7 @@ import (
 	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/pause"
 	"github.com/meshd/meshd/overlay/multicast"
+	"github.com/meshd/meshd/overlay/vpn"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -14,7 +15,7 @@ func Helpers() map[string]func(args []string) error {
 	return map[string]func([]string) error{
 		WireGuardCommand: ServeWireGuard, sockets.KeeperCommand: sockets.Keep, doctor.InsideCommand: doctor.Inside,
 		DockerSocketCommand: ServeDockerSocket, GuardCommand: ServeGuard, HoldCommand: Hold,
-		pause.Command: pause.Serve, multicast.Command: multicast.Serve,
+		pause.Command: pause.Serve, multicast.Command: multicast.Serve, vpn.Command: vpn.Hold,
 	}
 }
 

@@ -55,7 +55,7 @@ func (d *Daemon) openWeb(cfg Config) *dataplane.Web {
 	})
 	given := secrets.New(secrets.Config{Connect: d.managerClient, Changed: changed, Logger: cfg.Logger})
 	return &dataplane.Web{
-		Proxy: d.calls, Resume: d.calls.Resume, Prepare: d.calls.Prepare,
+		Proxy: d.calls, Resume: d.calls.Resume, Prepare: d.calls.Prepare, Status: d.proxy.Status,
 		ForwardsFile: cfg.forwardsFile(), HTTP: []string{":80"}, HTTPS: []string{":443"}, AccessLog: cfg.HTTPAccessLog, Secrets: given.Of,
 	}
 }

@@ -30,7 +30,9 @@ type containerRoutes struct {
 func wantedRoutes(n Network, a Attachment) (out []netip.Prefix) {
 	for _, r := range n.Ranges {
 		if n.routed(r) && r.Prefix.Bits() > 0 && !slices.Contains(r.Routers, a.TaskID) {
-			out = append(out, r.Prefix)
+			if out = append(out, r.Parts...); r.Parts == nil {
+				out = append(out, r.Prefix)
+			}
 		}
 	}
 	return out
@@ -57,6 +59,9 @@ func (c *containerRoutes) wanted(s State, ports []port) map[int][]link.Routed {
 		} else if _, had := c.applied[p.nsid]; (had || c.applied == nil) && out[p.nsid] == nil {
 			out[p.nsid] = nil
 		}
+	}
+	for _, all := range out {
+		slices.SortFunc(all, func(a, b link.Routed) int { return s.network(a.VNI).Precedence() - s.network(b.VNI).Precedence() })
 	}
 	return out
 }

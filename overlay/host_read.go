@@ -32,7 +32,7 @@ func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
 			host.wireguard[d.Name] = wgDevice{ifindex: d.Index}
 		case d.Name == "lo":
 			host.loopback = d.Index
-		case !d.Ethernet && d.Silent: // they need no address of their own
+		case !d.Ethernet && d.Silent && !d.Managed(): // they need no address of their own
 			host.layer3 = append(host.layer3, d.Index)
 		}
 	}

@@ -23,6 +23,8 @@ type Range struct {
 	Node netip.Addr
 	// Routers are the IDs of this node's tasks that have their own way to the range. The network's other containers get a route.
 	Routers []string
+	// Parts, if set, replaces Prefix in the routes of containers.
+	Parts []netip.Prefix `json:",omitempty"`
 }
 
 // network returns the network with a VNI, or the zero value.

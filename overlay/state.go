@@ -102,6 +102,8 @@ type Network struct {
 	MTU int
 	// Ranges are further addresses of its containers. The mesh network has none.
 	Ranges []Range
+	// Members are the underlay addresses of nodes that are on the network even without an endpoint.
+	Members []netip.Addr `json:",omitempty"`
 }
 
 // Endpoint is a container on another node.
@@ -138,6 +140,8 @@ type NodePorts struct {
 	From []netip.Addr
 	// Public is a further TCP port that is open for all addresses, or zero.
 	Public uint16
+	// VPN is the UDP port for devices, or zero. With it, their gateway also reaches the node.
+	VPN uint16
 }
 
 // empty reports whether s asks for nothing, because the node is in no cluster.
@@ -208,6 +212,9 @@ func (s State) encryptedPeers() []Peer {
 		if n.encrypted() && n.Mesh { // every node is on the mesh network
 			return slices.Clone(s.Peers)
 		}
+		for _, node := range n.Members {
+			on[node] = on[node] || n.encrypted()
+		}
 	}
 	for _, e := range s.Endpoints {
 		if encrypted[e.VNI] {
@@ -219,6 +226,14 @@ func (s State) encryptedPeers() []Peer {
 
 // encrypted reports whether the network's packets never travel in the clear.
 func (n Network) encrypted() bool { return n.Transport == TransportWireGuard }
+
+// Precedence orders the networks by which a container reaches a range that several have. Encrypted ones come first.
+func (n Network) Precedence() int {
+	if n.encrypted() {
+		return int(n.VNI)
+	}
+	return maxVNI + int(n.VNI)
+}
 
 // tunnelled reports whether the network's packets take the tunnel to every peer.
 func (n Network) tunnelled() bool { return n.Mesh || n.Transport == TransportVXLAN }

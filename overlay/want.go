@@ -126,6 +126,9 @@ func wantNodePorts(w object.Set, host hostInfo) {
 	if p := host.nodePorts.Public; p != 0 {
 		ports = append(ports, fmt.Sprint(p, "/", firewall.PublicTCP))
 	}
+	if p := host.nodePorts.VPN; p != 0 {
+		ports = append(ports, fmt.Sprint(p, "/", firewall.PublicUDP), firewall.FromVPN)
+	}
 	w[object.NodePorts{}] = firewall.NodePorts(strings.Join(ports, " "))
 	for _, a := range host.nodePorts.From {
 		w[object.OpenFor{Addr: a.Unmap().WithZone("")}] = object.Present{}

@@ -3,7 +3,7 @@
 .PHONY: tools engine compose-images bin/vm
 TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar apps/databases.tar apps/sql.tar manual/registry manual/internet \
 	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble ntfy/usr/bin/ntfy \
-	proxy/usr/bin/node issuers/node_modules projects/docker-compose projects/store-1.tar projects/store-2.tar)
+	proxy/usr/bin/node issuers/node_modules projects/docker-compose projects/store-1.tar projects/store-2.tar wireguard/usr/bin/wg-quick)
 
 tools: setup build voting-images guestbook-images $(TOOLS) ## all that go test needs: engines, images, servers and a browser
 	@test/setup.sh browser
@@ -27,6 +27,11 @@ build/apps/databases.tar: test/apps/images.sh test/apps/witness.sh test/images.s
 build/apps/sql.tar: test/apps/images.sh test/apps/sql.sh test/apps/witness.sh test/images.sh test/unpack.sh | go-is-there
 	@echo "making an image of MariaDB and SQLite, $@"
 	@test/apps/images.sh sql $@
+
+# Only the long run and a benchmark need it.
+build/apps/patroni.tar: examples/postgres/Dockerfile test/apps/patroni.sh test/images.sh test/unpack.sh | go-is-there
+	@echo "making an image of Patroni, $@"
+	@test/suite.sh "$$(sed -n 's/^FROM debian:\(.*\)-slim$$/\1/p' $<)" test/apps/patroni.sh $@
 
 # Docker Compose, the reference of test/compose. Debian has its version 2 since Debian 13.
 build/projects/docker-compose: test/unpack.sh
@@ -134,3 +139,6 @@ build/debian-engine/dockerd: test/engine.sh
 build/old-engine/dockerd: test/engine.sh
 	@echo "unpacking the Docker Engine of Debian 12 below build/old-engine"
 	@test/engine.sh bookworm build/old-engine
+
+build/wireguard/usr/bin/wg-quick:
+	@test/unpack.sh build/wireguard wireguard-tools wireguard-go openresolv

@@ -32,7 +32,7 @@ func groupCommands(root *cobra.Command) {
 	for _, group := range []struct{ title, commands string }{
 		{"Build a cluster", "setup swarm node access import lab shutdown"},
 		{"Run applications", "compose stack service secret config volume"},
-		{"Connect and protect them", "network http address policy forward"},
+		{"Connect and protect them", "network http address policy forward device"},
 		{"See what happens", "dashboard problem doctor notify task net events inspect info system"},
 		{"Work with images", "image images pull tag load save rmi login logout"},
 		{"Work with single containers", "container run ps exec logs cp port top stats start stop kill rm"},

@@ -127,7 +127,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	root.AddCommand(dashboardCommand(dockerCLI), doctorCommand(dockerCLI), httpCommand(dockerCLI), compose.Command(deploying), manualCommand(), netCommand(dockerCLI), policyCommand(dockerCLI), shutdownCommand(dockerCLI), taskCommand(dockerCLI))
 	root.AddCommand(addressCommand(dockerCLI), composecmd.New(dockerCLI))
 	root.AddCommand(linuxCommands(dockerCLI)...)
-	root.AddCommand(accessCommand(dockerCLI), notifyCommand(dockerCLI))
+	root.AddCommand(accessCommand(dockerCLI), deviceCommand(dockerCLI), notifyCommand(dockerCLI))
 	dockercmd.AwaitResults(deploying, root.Commands())
 	addAPIFlags(dockerCLI, dockercmd.Find(dockercmd.Find(root.Commands(), "swarm").Commands(), "update")) // without that wait: the port may be gone
 	extendStack(dockerCLI, root.Commands())

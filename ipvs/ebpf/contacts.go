@@ -19,6 +19,8 @@ type Contact struct {
 	Idle time.Duration
 	// Taken says that a TCP handshake was completed, or that no policy has refused a UDP flow. Pending says that a handshake is under way.
 	Taken, Pending bool
+	// Closing says that one side has closed or reset a TCP connection.
+	Closing bool
 	// Local and Remote identify the TCP socket that exists while the connection is open, or are zero. That is the backend's socket for a
 	// published port, and otherwise the client's.
 	Local, Remote netip.AddrPort
@@ -48,6 +50,7 @@ func (b *Balancer) Contacts(visit func(Contact)) error {
 			c.Taken = f.Service != 0 && (f.Flags&flowLate == 0 || f.Flags&flowAccepted != 0) // only the entry node notes a refusal
 		} else {
 			c.Taken, c.Pending = f.Flags&flowAssured != 0, f.Flags&(flowAssured|flowClosing) == 0 && c.Idle == 0
+			c.Closing = f.Flags&flowClosing != 0
 			if published != forward {
 				c.Local, c.Remote = k.Src.with(k.Sport), k.Dst.with(k.Dport)
 			}

@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/containers"
 	"github.com/meshd/meshd/meshd/api/dashboard"
 	"github.com/meshd/meshd/meshd/api/dataplane"
+	"github.com/meshd/meshd/meshd/api/devices"
 	"github.com/meshd/meshd/meshd/api/doctor"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/forwarding"
@@ -188,6 +189,7 @@ func New(c Config) *Server {
 		users.Handlers{Node: c.Node, Ports: ports}.Routes(),
 		users.LoginRoutes(c.Node, connOf),
 		addresses.Routes(c.Node),
+		devices.Handlers{Node: c.Node, Ports: ports}.Routes(),
 		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
 		(&dataplane.Handlers{Node: c.Node, Observer: c.Observer}).Routes(),

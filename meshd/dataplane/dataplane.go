@@ -36,6 +36,7 @@ import (
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/lookups"
+	"github.com/meshd/meshd/overlay/vpn"
 )
 
 // Config configures a Dataplane.
@@ -55,6 +56,8 @@ type Config struct {
 	Balancer interface{ Set(ipvs.State) error }
 	// Hold learns where connections wait for a task. It is optional.
 	Hold func([]plan.Hold, policy.State)
+	// Gateway is where devices enter. It is optional.
+	Gateway interface{ Set(vpn.State) error }
 	// Resetter ends the connections to former primaries. It is optional.
 	Resetter *reset.Resetter
 	// Resolver answers queries for the names of services and tasks.
@@ -104,6 +107,7 @@ type Dataplane struct {
 	// failure is the error of the last attempt to apply a view, or nil.
 	failure  error
 	floating floatingState
+	aliases  map[string]netip.Addr // see plan.Output
 }
 
 // New returns a Dataplane. It changes nothing before Run.
@@ -250,7 +254,7 @@ func (d *Dataplane) Run(ctx context.Context) error {
 		case <-timer.C:
 			d.machineChanged.Store(true)
 		}
-		next := checkPeriod
+		next := untilDevicesCheck(d.View().VPN)
 		err := d.apply(ctx)
 		d.mu.Lock()
 		d.failure = err
@@ -274,13 +278,17 @@ func (d *Dataplane) apply(ctx context.Context) error {
 	if len(view.Nodes) == 0 && !blank {
 		return d.cfg.Web.resume() // no manager has sent a view yet, so the state of an earlier daemon stays
 	}
-	out := d.compiler.Compile(d.input(self, view, d.lastMachine()))
+	in := d.input(self, view, d.lastMachine())
+	out := d.compiler.Compile(in)
 	var errs []error
 	if d.cfg.Lookups != nil {
 		errs = append(errs, d.cfg.Lookups.SetTasks(out.Lookups))
 	}
 	if w := d.cfg.Web; w != nil && w.Prepare != nil {
 		w.Prepare(out.Callers)
+	}
+	if d.cfg.Resetter != nil { // first, so that the resets still find their way
+		d.cfg.Resetter.FollowDevices(in.VPN.Devices, out.IPVS.Clients)
 	}
 	_ = d.cfg.Policy.Set(out.Policy) // Settle returns the same error
 	if err := d.cfg.Overlay.Set(out.Overlay); err != nil {
@@ -299,6 +307,7 @@ func (d *Dataplane) apply(ctx context.Context) error {
 	if err := d.cfg.Web.set(out); err != nil {
 		errs = append(errs, err)
 	}
+	errs = append(errs, d.setGateway(ctx, out))
 	d.cfg.Resolver.Set(out.DNS)
 	if err := d.cfg.Policy.Settle(); err != nil { // last, since it waits for the disk
 		errs = append(errs, fmt.Errorf("network policy: %v", err)) //nolint:errorlint // it must not count as the error of a single network
@@ -346,11 +355,15 @@ func failedNetworks(err error) (vnis map[uint32]bool, confined bool) {
 func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.Input {
 	floating := d.currentFloating()
 	proxy := cmp.Or(d.cfg.Web, &Web{})
+	d.mu.Lock()
+	aliases := d.aliases
+	d.mu.Unlock()
 	return plan.Input{
 		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, WireGuardPort: self.WireGuardPort, KeyEpoch: view.KeyEpoch,
 		Nodes: view.Nodes, Dead: d.Masked(), Doubted: d.doubts(view), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
 		Enforcing: d.cfg.Policy.Active(), Floating: floating.interfaces, Holders: floating.holders, HTTP: proxy.HTTP, HTTPS: proxy.HTTPS,
+		VPN: unexpired(view.VPN), Aliases: aliases,
 	}
 }
 

@@ -1,11 +1,13 @@
 package dataplane
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"net/netip"
+	"net/url"
 	"os"
 	"slices"
 	"strconv"
@@ -25,6 +27,8 @@ type Web struct {
 	Resume func() error
 	// Prepare gets the callers of a state before its policy applies. It is optional.
 	Prepare func([]web.Caller)
+	// Status is that of the proxy. Only devices need it.
+	Status func(context.Context, *url.URL) (web.Status, error)
 	// ForwardsFile persists the port forward of each task, because the proxy keeps running while meshd restarts.
 	ForwardsFile string
 	// HTTP and HTTPS are the proxy's listen addresses.
@@ -96,6 +100,9 @@ func (w *Web) set(out plan.Output) error {
 	if err == nil {
 		s := web.State{HTTP: w.HTTP, HTTPS: w.HTTPS, Services: out.Web, ACME: out.ACME, Proxies: out.Proxies, AccessLog: w.AccessLog}
 		s.Published, s.Callees, s.Callers = w.published(out.IPVS), out.Callees, out.Callers
+		if len(out.Gateway.Web) > 0 {
+			s.Devices = out.Gateway.Range.Devices()
+		}
 		w.mu.Lock()
 		s.Moved = w.moved
 		w.mu.Unlock()

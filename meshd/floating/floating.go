@@ -49,6 +49,8 @@ type Carrier interface {
 
 // Machine has what does not depend on the cluster. With the zero value, a node leaves the kernel alone and holds no address.
 type Machine struct {
+	// Follows is that of handover.Config.
+	Follows func(port uint16) bool
 	// File and MovesFile, which is the Carrier's, must survive a restart of the daemon, but not of the machine.
 	File, MovesFile string
 	Balancer        ipvs.Mover

@@ -14,7 +14,8 @@ func (n *Node) openFloating() {
 			a, holder, device := n.Floating.Locate(addr)
 			return handover.Place{Holder: holder, Candidates: a.Candidates, Device: device, Hook: a.Hook != "", HookTime: a.HookTime()}
 		},
-		Reach: n.Liveness.Peers().Reach,
+		Follows: n.cfg.Floating.Follows,
+		Reach:   n.Liveness.Peers().Reach,
 		Changed: func(draining []netip.Addr) {
 			n.cfg.Floating.Dataplane.SetMoved(draining)
 			n.Floating.Wake()

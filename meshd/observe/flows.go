@@ -20,14 +20,21 @@ func (o *Observer) Flows(_ context.Context, service string, all bool) ([]Flow, e
 		return nil, err
 	}
 	v := o.View()
-	owners := owners(v)
+	owners, devices := owners(v), map[netip.Addr]string{}
+	for _, d := range v.Devices {
+		devices[d.Addr] = d.Name
+	}
 	out := []Flow{}
 	for _, f := range flows {
 		state := flowState(f)
 		if service != "" && f.Service != service || !all && state != flowOpen {
 			continue
 		}
-		out = append(out, flowOf(v, owners, f, state))
+		flow := flowOf(v, owners, f, state)
+		if flow.Device = devices[f.Client.Addr()]; flow.Device != "" {
+			flow.Origin = "device"
+		}
+		out = append(out, flow)
 	}
 	return out, nil
 }

@@ -121,7 +121,8 @@ type View struct {
 	Nodes    []protocol.Node
 	Networks []protocol.Network
 	// Tasks contains the tasks assigned to this node that have not ended.
-	Tasks []protocol.Assignment
+	Tasks   []protocol.Assignment
+	Devices []protocol.Device
 	// Held contains the revision of each network that the kernel holds, by network ID.
 	Held map[string]uint64
 	// Behind contains, by network ID, the time since when the kernel has held an older revision than the newest.

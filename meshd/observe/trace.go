@@ -57,7 +57,9 @@ func (o *Observer) Trace(_ context.Context, from, to string) (Trace, error) {
 	if o.Enforcer != nil {
 		t.policy = o.Enforcer.Index()
 	}
-	if t.leave() {
+	if c.device != nil {
+		t.fromDevice(host)
+	} else if t.leave() {
 		for _, addr := range t.resolve(host) {
 			t.to(addr)
 		}
@@ -141,7 +143,7 @@ func (t *tracer) leave() bool {
 
 // to follows a packet to one address.
 func (t *tracer) to(addr netip.Addr) {
-	if t.toGroup(addr) {
+	if t.toGroup(addr) || t.toDevice(addr) {
 		return
 	}
 	for _, n := range t.view.Networks {

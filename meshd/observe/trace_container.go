@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -20,6 +21,9 @@ type container struct {
 	hasGateway bool
 	// hosts are the extra lines of its /etc/hosts.
 	hosts []string
+	stack string
+	// device is set if the trace begins at one instead.
+	device *protocol.Device
 }
 
 // networkAddr is a container's address on a network.
@@ -44,11 +48,14 @@ func (c container) on(id string, to netip.Addr) (from netip.Addr, member bool) {
 
 // findContainer returns the container that ref names.
 func findContainer(v View, attached []attachment, ref string) (container, error) {
+	if name, is := strings.CutPrefix(ref, "device/"); is {
+		return findDevice(v, name)
+	}
 	addr, _ := netip.ParseAddr(ref)
 	for _, a := range v.Tasks {
 		name := plan.ContainerName(a)
 		slot, _, _ := strings.Cut(strings.TrimPrefix(name, a.ServiceName+"."), ".")
-		c := container{name: name, task: a.Task.ID, service: a.ServiceName, hasGateway: a.WayOut}
+		c := container{name: name, task: a.Task.ID, service: a.ServiceName, hasGateway: a.WayOut, stack: a.Service.Labels[store.StackLabel]}
 		if spec := a.Task.Spec.ContainerSpec; spec != nil {
 			c.hosts = spec.Hosts
 		}

@@ -70,7 +70,9 @@ func (c *Compiler) Compile(in Input) Output {
 	}
 	c.nodes, c.parts = nodes, parts
 	out := assemble(in, nodes, parts)
-	out.Policy = c.assemblePolicy(in)
+	devices := devicesOf(in, nodes, parts)
+	devices.addTo(&out)
+	out.Policy = c.assemblePolicy(in, devices)
 	out.Callees, out.Callers = c.assembleCalls(in)
 	return out
 }

@@ -78,7 +78,7 @@ func (b *zoneBuilder) below(svc protocol.Service, tasks []protocol.Endpoint) []s
 	}
 	addrs := svc.VIPs
 	if len(addrs) == 0 {
-		addrs = serving
+		addrs = slices.DeleteFunc(slices.Clone(serving), func(a netip.Addr) bool { return slices.Contains(replicas, a) })
 	}
 	out := []subname{
 		{"", dns.Name{Addrs: addrs, TTL: ttl}}, {"tasks.", dns.Name{Addrs: serving, TTL: ttl}}, {"all.", dns.Name{Addrs: all, TTL: ttl}},

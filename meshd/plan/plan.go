@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/lookups"
+	"github.com/meshd/meshd/overlay/vpn"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -61,6 +62,9 @@ type Input struct {
 	Upstreams []netip.AddrPort
 	// UpstreamOptions configures queries to Upstreams.
 	UpstreamOptions dns.UpstreamOptions
+	// VPN has the devices that have not expired. Aliases are those of the last output.
+	VPN     protocol.VPN
+	Aliases map[string]netip.Addr
 	// Enforcing asks for Output.Policy even if the networks have no policy, since containers that they no longer list may have one.
 	Enforcing bool
 }
@@ -86,6 +90,9 @@ type Output struct {
 	SecretsChanged string
 	// Lookups are the tasks whose lookups of outside names the node remembers.
 	Lookups []lookups.Task
+	// Gateway is zero unless devices enter at this node. Aliases are the addresses that they call, by a lasting name of their target.
+	Gateway vpn.State
+	Aliases map[string]netip.Addr
 }
 
 // Compile returns the desired state for an input. It is deterministic.

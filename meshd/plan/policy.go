@@ -15,13 +15,14 @@ import (
 type workloads map[string]*policy.Workload
 
 // assemblePolicy returns the state of network policy. Unchanged workloads keep their pointers.
-func (c *Compiler) assemblePolicy(in Input) policy.State {
+func (c *Compiler) assemblePolicy(in Input, d devices) policy.State {
 	var s policy.State
 	if !in.Enforcing && !slices.ContainsFunc(in.Networks, func(n protocol.Network) bool { return c.parts[n.ID].hasPolicy }) {
 		c.workloads = nil
 		return s
 	}
 	all := joinWorkloads(in, c.parts)
+	s.Routes = d.addWorkloads(all)
 	for _, n := range in.Networks {
 		s.Routes = append(s.Routes, c.parts[n.ID].policyRoutes()...)
 		if n.Ingress {

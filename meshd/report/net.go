@@ -55,8 +55,10 @@ type Flow struct {
 	To, Backend netip.AddrPort
 	// Task and Node belong to the backend. They are empty if the managers do not know them.
 	Task, Node string
-	// Origin is where the client runs: container, node (a process of this node) or outside.
+	// Origin is where the client runs: container, node (a process of this node), device or outside.
 	Origin string
+	// Device is the name of the client if its Origin is device.
+	Device string `json:",omitempty"`
 	// State is open, idle or closing.
 	State       string
 	IdleSeconds int

@@ -68,8 +68,10 @@ type UpdateAPI struct {
 
 // RemovedCredentials lists what was removed. Silent names the managers that have not confirmed it.
 type RemovedCredentials struct {
-	IDs    []string
-	Silent []string `json:",omitempty"`
+	// Devices has the names of those that went with them.
+	Devices []string `json:",omitempty"`
+	IDs     []string
+	Silent  []string `json:",omitempty"`
 	// Login is set if one was from a login, which the user can repeat.
 	Login bool `json:",omitempty"`
 }

@@ -29,6 +29,8 @@ import (
 
 // Config configures an Examiner.
 type Config struct {
+	// Gateway returns why the gateway for devices could not be set up, or nil.
+	Gateway func() error
 	// Node returns the local node, or nil outside of a swarm.
 	Node      func() *node.Node
 	Dataplane *dataplane.Dataplane
@@ -129,6 +131,12 @@ func (e *Examiner) networking(n *node.Node) (out []doctor.Finding) {
 		out = append(out, doctor.Finding{
 			Check: "gossip", Level: doctor.Problem, Says: machine.ExplainPortInUse(err, membership.OtherGossipPort).Error(),
 			Advice: "without gossip, only managers detect dead nodes, which takes longer",
+		})
+	}
+	if err := e.cfg.Gateway(); err != nil {
+		out = append(out, doctor.Finding{
+			Check: "devices", Level: doctor.Problem, Says: "devices cannot enter at this node: " + err.Error(),
+			Advice: `remove the cause, or choose another node with "meshctl device entry NODE"`,
 		})
 	}
 	uses, _ := machine.Uses() // after an error, fewer collisions are found

@@ -29,6 +29,8 @@ type State struct {
 	Published map[uint16]string `json:",omitempty"`
 	// Moved are the floating addresses that this node has handed over. The proxy closes their connections between two requests.
 	Moved []netip.Addr `json:",omitempty"`
+	// Devices is the range of devices, if they enter at this node.
+	Devices netip.Prefix `json:",omitzero"`
 	// AccessLog is the path of the access log, or empty for none.
 	AccessLog string
 }
@@ -65,6 +67,8 @@ type Service struct {
 	Sleep
 	// Addresses holds the addresses of this node that each value of a label mesh.http.publish selects.
 	Addresses map[string][]netip.Addr `json:",omitempty"`
+	// Devices are those that may use its routes through their tunnel.
+	Devices []netip.Addr `json:",omitempty"`
 }
 
 // Task is a running task of a service.

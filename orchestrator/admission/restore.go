@@ -1,9 +1,11 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -79,6 +81,7 @@ func Restore(ctx context.Context, cfg RestoreConfig) (Restored, error) {
 	cfg.Store.Advance(nextIndex(time.Now(), max(newest, cfg.Newer)))
 	err = store.Transact(ctx, cfg.Store, cfg.Store.Local(), func(tx *store.Tx) error {
 		restoreNodes(tx, id, cfg)
+		restoreGateway(tx, id, cfg)
 		abandonVolumeOps(tx)
 		abandonAddressRequests(tx)
 		for _, c := range tx.AllConditions() {
@@ -147,6 +150,20 @@ func restoreNodes(tx *store.Tx, id string, cfg RestoreConfig) {
 		return
 	}
 	tx.Create(self)
+}
+
+// restoreGateway lets devices enter at the restored node if that replaces their entry: the same machine, or the only manager.
+func restoreGateway(tx *store.Tx, id string, cfg RestoreConfig) {
+	g := *cmp.Or(tx.Gateway(), &store.Gateway{})
+	n := tx.Node(g.Entry)
+	if n == nil {
+		return
+	}
+	alone := !slices.ContainsFunc(tx.Nodes(), func(o *store.Node) bool { return o.ID != n.ID && o.ManagerStatus != nil })
+	if alone || strings.EqualFold(n.Hostname(), cfg.Description.Hostname) || n.DataAddr == identity.DataAddr(cfg.DataAddr) {
+		g.Entry = id
+		tx.Update(&g)
+	}
 }
 
 // abandonVolumeOps ends the operations on volumes, and all that they still had to remove. The data may have moved on since the backup, so a

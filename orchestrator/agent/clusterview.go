@@ -25,7 +25,8 @@ type clusterView struct {
 	tasks    map[string]protocol.Assignment
 	ended    map[string]bool
 	exposed  map[string][]uint16 // ports of images by task ID
-	failing  map[string]bool     // tasks that fail the check for a primary
+	vpn      protocol.VPN
+	failing  map[string]bool // tasks that fail the check for a primary
 	// index is the newest raft index that a manager has sent. staleSince is when a message was
 	// first rejected because it was older, or zero.
 	index      uint64
@@ -92,6 +93,9 @@ func (c *clusterView) apply(m protocol.Message) (delta, error) {
 	}
 	if m.GossipKeys != nil {
 		c.keys, d.View = m.GossipKeys, true
+	}
+	if m.VPN != nil || m.Tasks != nil && m.Tasks.Full {
+		c.vpn, d.View = *cmp.Or(m.VPN, &protocol.VPN{}), true
 	}
 	if m.Encryption != nil {
 		c.epoch, d.View = m.Encryption.Epoch, true
@@ -238,7 +242,7 @@ func (c *clusterView) dropFormerPrimariesLocked(networks []protocol.Network) {
 func (c *clusterView) view() View {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	v := View{GossipKeys: c.keys, KeyEpoch: c.epoch, Exposed: maps.Clone(c.exposed)}
+	v := View{GossipKeys: c.keys, KeyEpoch: c.epoch, Exposed: maps.Clone(c.exposed), VPN: c.vpn}
 	v.Nodes = slices.SortedFunc(maps.Values(c.nodes), func(a, b protocol.Node) int { return cmp.Compare(a.ID, b.ID) })
 	v.Networks = slices.SortedFunc(maps.Values(c.networks), func(a, b protocol.Network) int { return cmp.Compare(a.ID, b.ID) })
 	if len(c.failing) > 0 {

@@ -44,6 +44,7 @@ type View struct {
 	Tasks []protocol.Assignment
 	// Exposed are the TCP ports that the images of running tasks name, by task ID.
 	Exposed map[string][]uint16
+	VPN     protocol.VPN
 }
 
 // complete adds the networks to an assignment. It waits for networks that the managers have not

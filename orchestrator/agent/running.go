@@ -90,7 +90,9 @@ func (w *worker) beginChecks() {
 
 func (w *worker) watchClaim(ctx context.Context) {
 	c := w.current().ContainerStatus
-	claim.Watch(ctx, w.agent.cfg.Runner, claim.Task{Container: c.ContainerID, PID: c.PID, Check: w.check, Report: w.setClaim})
+	claim.Watch(ctx, w.agent.cfg.Runner, claim.Task{
+		Container: c.ContainerID, PID: c.PID, Last: w.assignment().Claim, Check: w.check, Report: w.setClaim,
+	})
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.claim = protocol.Claim{}

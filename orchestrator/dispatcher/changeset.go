@@ -36,6 +36,8 @@ type changeSet struct {
 	http bool
 	// floating says that a floating address changed.
 	floating bool
+	// devices says that a device or their gateway changed, and credentials that one was removed, on which a device may depend.
+	devices, credentials bool
 	// level says that the level of the cluster changed, on which the options of networks depend.
 	level bool
 	// policy says that network policy may have changed or access was taken away, and restricted that the restricted ranges have.
@@ -81,6 +83,10 @@ func (c *changeSet) add(e store.Event) {
 		c.http = true
 	case store.KindAddress:
 		c.floating = true
+	case store.KindDevice, store.KindGateway:
+		c.devices = true
+	case store.KindCredential, store.KindTrust:
+		c.credentials = c.credentials || e.New == nil
 	default: // other kinds reach nodes only with tasks
 	}
 }
@@ -168,7 +174,7 @@ func (c *changeSet) markFeed(f *feed, index uint64, now time.Time, onMesh func(s
 			services[id] = true
 		}
 	}
-	if len(tasks)+len(services) > 0 || c.networkObjects[f.id] || c.level || f.mesh && (c.http || c.restricted || c.floating) {
+	if len(tasks)+len(services) > 0 || c.networkObjects[f.id] || c.level || f.mesh && (c.http || c.restricted || c.floating || c.devices) {
 		c.staleFeeds[f.id] = true
 		f.mark(index, now, tasks, services)
 	}

@@ -40,6 +40,8 @@ type session struct {
 	cancel context.CancelCauseFunc
 	// cannotFilter is set if the node cannot enforce network policy, and cannotRoute if it lacks feature.Routing.
 	cannotFilter, cannotRoute atomic.Bool
+	// entry is set if devices may enter at the node, which then needs the networks of their stacks.
+	entry atomic.Bool
 
 	mu      sync.Mutex
 	pending pending
@@ -68,6 +70,7 @@ type session struct {
 	networks map[string]subscription
 	// tasksOnNetwork has the number of the node's live tasks by network ID.
 	tasksOnNetwork map[string]int
+	vpn            protocol.VPN
 	// nodesDigest is SessionRequest.NodesDigest.
 	nodesDigest string
 	// rosterPosition is the position in the log of the roster.
@@ -87,6 +90,8 @@ type pending struct {
 	all             bool
 	tasks, networks map[string]bool
 	urgency         urgency
+	// vpn says that the devices or their entry may have changed.
+	vpn bool
 }
 
 func newSession(node string, openedAt uint64, cancel context.CancelCauseFunc) *session {
@@ -131,6 +136,12 @@ func (s *session) apply(index uint64, changes *changeSet) {
 	if len(changes.networkObjects) > 0 || changes.clusterKeys {
 		s.wakeUpLocked(ofNetworks)
 		s.needed = nil
+	}
+	if changes.devices || changes.floating || s.entry.Load() && changes.credentials {
+		s.pending.vpn = true
+	}
+	if s.pending.vpn || s.entry.Load() && len(changes.services) > 0 {
+		s.wakeUpLocked(ofNetworks)
 	}
 	// Names of tasks may contain the node's hostname.
 	if changes.nodes[s.node] || changes.restricted && s.cannotFilter.Load() {
@@ -236,7 +247,7 @@ func (s *session) next(v *store.View, c *cache) *protocol.Message {
 	}
 	s.rosterPosition, s.common = position, commonParts{roster: roster}
 	m := roster.Value
-	m.Tasks = tasks
+	m.Tasks, m.VPN = tasks, s.nextVPN(v, p)
 	m.Networks, m.NetworksGone = s.nextNetworks(v, c, p)
 	m.Tunnels = s.takeTunnels()
 	s.started = true
@@ -245,6 +256,20 @@ func (s *session) next(v *store.View, c *cache) *protocol.Message {
 		return nil
 	}
 	return &m
+}
+
+// nextVPN returns the devices if they have changed, or else nil.
+func (s *session) nextVPN(v *store.View, p pending) *protocol.VPN {
+	if !p.vpn && !p.all {
+		return nil
+	}
+	next := render.VPN(v, s.node)
+	if reflect.DeepEqual(next, s.vpn) {
+		return nil
+	}
+	s.vpn = next
+	s.entry.Store(next.PrivateKey != nil)
+	return &next
 }
 
 // nextRoster returns what the node lacks of the roster, like cache.rosterSince.
@@ -278,11 +303,13 @@ func (s *session) send(to *rpc.Sender, m protocol.Message) error {
 }
 
 // requiredNetworks returns the networks that the node must know: the mesh network first, then those
-// of its live tasks.
+// of its live tasks and of devices.
 func (s *session) requiredNetworks(v *store.View) []*store.Network {
 	mesh := render.IngressNetwork(v)
 	out := make([]*store.Network, 0, len(s.tasksOnNetwork)+1)
-	for _, id := range slices.Sorted(maps.Keys(s.tasksOnNetwork)) {
+	ids := slices.AppendSeq(render.DeviceNetworks(v, s.vpn), maps.Keys(s.tasksOnNetwork))
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
 		if n := v.Network(id); n != nil && n.Ready && n != mesh {
 			out = append(out, n)
 		}

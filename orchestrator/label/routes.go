@@ -34,7 +34,8 @@ var (
 		"Tasks get these headers from that server, never from clients.")
 	HTTPAuthServer = routes.declare("mesh.http.auth-server", "=/verify", Label{Parser: "route"},
 		"The path at which this service answers `forward-auth`.")
-	HTTPPublish  = routes.declare("mesh.http.publish", "=wg0,10.0.0.0/8", Label{Parser: "route"}, "Overrides `mesh.publish` for the route.")
+	HTTPPublish = routes.declare("mesh.http.publish", "=wg0,10.0.0.0/8", Label{Parser: "route"},
+		"Overrides `mesh.publish` for the route. `devices` serves it to the devices of its stack.")
 	HTTPBlock    = routes.declare("mesh.http.block", "=true", Label{Parser: "route"}, "Responds with status 403.")
 	HTTPMaxBody  = routes.declare("mesh.http.max-body", "=10MB", Label{Parser: "route"}, "Refuses larger request bodies.")
 	HTTPTimeout  = routes.declare("mesh.http.timeout", "=60s", Label{Parser: "route"}, "How long a task may take to begin responding.")

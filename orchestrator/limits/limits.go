@@ -178,3 +178,10 @@ func parseLabel(labels map[string]string, label string, usual, most int) (int, e
 // RaftReserve is the disk space that a manager keeps for its log, in bytes. It holds thousands of changes, so users can still remove
 // what has filled the disk.
 const RaftReserve = 16 << 20
+
+// Limits of devices: in a cluster, of one restricted user, and the stacks and networks of one.
+const (
+	Devices      = 2000
+	UserDevices  = 20
+	DeviceScopes = 64
+)

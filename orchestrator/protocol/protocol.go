@@ -102,6 +102,9 @@ type Message struct {
 	Networks []NetworkChange `json:",omitempty"`
 	// NetworksGone are the IDs of networks that this node does not need any more.
 	NetworksGone []string `json:",omitempty"`
+	// VPN replaces the devices. With a full set of tasks, nil means that there are none. A change comes with a revision of the ingress
+	// network, whose acknowledgement covers it.
+	VPN *VPN `json:",omitempty"`
 	// Tunnels invites the node to connect to managers that have requests for it.
 	Tunnels []Tunnel `json:",omitempty"`
 }
@@ -215,8 +218,10 @@ type Assignment struct {
 // Claim is the result of checking whether a task is the primary of its service. It is zero before the first check.
 type Claim struct {
 	Passes bool `json:",omitempty"`
-	// Failure says why the check fails. It quotes no output.
+	// Failure says why the check fails. It quotes no output. Beside Passes, it says why that is not confirmed any more.
 	Failure string `json:",omitempty"`
+	// Check is a checksum of the label's value.
+	Check uint32 `json:",omitempty"`
 }
 
 // EndpointState is the state of an endpoint for load balancing.

@@ -70,6 +70,8 @@ var (
 	stackTable         = declare(LevelMarks, traits[*Stack]{})
 	trustTable         = declare(LevelMarks, traits[*Trust]{name: func(t *Trust) string { return t.Name }})
 	loginTable         = declare(LevelMarks, traits[*Login]{})
+	gatewayTable       = declare(LevelDevices, traits[*Gateway]{})
+	deviceTable        = declare(LevelDevices, traits[*Device]{name: func(d *Device) string { return d.Name }})
 )
 
 // Indexes of volumes. Their operations and repositories have the first one.

@@ -29,9 +29,11 @@ const (
 	// LevelMarks adds the marks of volumes. Earlier managers would forget a volume that is missing, and start its task empty.
 	// It also adds one-off commands, the list of problems and the channels for messages.
 	LevelMarks Level = 3
+	// LevelDevices adds the kinds device and gateway.
+	LevelDevices Level = 4
 
 	// Capability is the level of this version of meshd.
-	Capability = LevelMarks
+	Capability = LevelDevices
 )
 
 // WithVersion returns the description of a node with the version and the capability of this meshd.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Device is the current state of a network device.
@@ -36,7 +38,8 @@ type Device struct {
 
 // Managed reports whether this package created the device.
 func (d Device) Managed() bool {
-	return d.Name == VXLANName || d.Name == GatewayName || d.WireGuard || strings.HasPrefix(d.Name, HostPrefix) && d.Alias != ""
+	return d.Name == VXLANName || d.Name == GatewayName || d.WireGuard || strings.HasPrefix(d.Name, wellknown.VPNLink) ||
+		strings.HasPrefix(d.Name, HostPrefix) && d.Alias != ""
 }
 
 // Uplink reports whether the device may lead to other nodes. The zero Device does not.

@@ -32,7 +32,7 @@ const (
 	specificFirst = 32000 + iota
 	// ownNetwork keeps responses on their network, if several have the same range.
 	ownNetwork
-	// anyNetwork takes the rest, except for responses of published ports.
+	// anyNetwork takes the rest, except for responses of published ports. Each further network has the next priority.
 	anyNetwork
 )
 
@@ -56,14 +56,14 @@ func (c *Netlink) PutRouted(nsid int, all []Routed, mesh []netip.Prefix) error {
 	defer inside.Close()
 	var routes []netlink.Route
 	var rules []netlink.Rule
-	for _, r := range all {
+	for i, r := range all {
 		host, err := c.h.LinkByIndex(r.Host)
 		if err != nil {
 			return err
 		}
 		for _, own := range r.Addrs {
 			if some := r.routes(own.Addr(), host.Attrs().ParentIndex); len(some) > 0 {
-				routes, rules = append(routes, some...), append(rules, r.rules(own, mesh)...)
+				routes, rules = append(routes, some...), append(rules, r.rules(own, mesh, i)...)
 			}
 		}
 	}
@@ -82,13 +82,13 @@ func (r Routed) routes(own netip.Addr, ifindex int) (out []netlink.Route) {
 	return out
 }
 
-func (r Routed) rules(own netip.Prefix, mesh []netip.Prefix) []netlink.Rule {
+func (r Routed) rules(own netip.Prefix, mesh []netip.Prefix, rank int) []netlink.Rule {
 	base := *Rule{V6: own.Addr().Is6(), Table: RangeTable(r.VNI)}.netlink()
 	base.Protocol = uint8(routeProtocol)
 	specific, same, rest := base, base, base
 	specific.Priority, specific.Table, specific.SuppressPrefixlen = specificFirst, unix.RT_TABLE_MAIN, 0
 	same.Priority, same.Src = ownNetwork, ipNet(own.Masked())
-	rest.Priority = anyNetwork
+	rest.Priority = anyNetwork + rank
 	if i := slices.IndexFunc(mesh, func(p netip.Prefix) bool { return p.Addr().Is4() == own.Addr().Is4() }); i >= 0 {
 		rest.Src, rest.Invert = ipNet(mesh[i].Masked()), true
 	}

@@ -122,7 +122,7 @@ func (r request) matches(rule Rule) bool {
 	switch p.Kind {
 	case Any:
 		return true
-	case Service, Container:
+	case Service, Container, Device:
 		return end.Workload != nil && end.Workload.Kind == p.Kind && end.Workload.Name == p.Name
 	case Stack:
 		return end.Workload != nil && end.Workload.Stack == p.Name

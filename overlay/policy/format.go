@@ -29,7 +29,7 @@ func (r Rule) String() string {
 // String returns the peer as it is written in a label. It does not check names.
 func (p Peer) String() string {
 	switch p.Kind {
-	case Service, Stack, Container:
+	case Service, Stack, Container, Device:
 		if short, _ := parsePeer(p.Name); short == p {
 			return p.Name
 		}

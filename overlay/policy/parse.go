@@ -112,7 +112,7 @@ func parsePeer(text string) (Peer, error) {
 		return Peer{}, errors.New("it cannot be combined with ports or other entries")
 	case slices.Contains([]Kind{Any, Node, Outside, Proxy}, Kind(text)):
 		return Peer{Kind: kind}, nil
-	case hasPrefix && slices.Contains([]Kind{Service, Stack, Container}, kind):
+	case hasPrefix && kind.Named():
 		return namedPeer(kind, name)
 	case portLike.MatchString(text):
 		return Peer{}, errors.New("each port needs its own peer, as in web:80, web:443")
@@ -120,7 +120,7 @@ func parsePeer(text string) (Peer, error) {
 		p, err := parseRange(text)
 		return Peer{Kind: Range, Range: p}, err
 	case hasPrefix:
-		return Peer{}, errors.New("unknown kind of peer: use service/NAME, stack/NAME or container/NAME")
+		return Peer{}, errors.New("unknown kind of peer: use service/NAME, stack/NAME, container/NAME or device/NAME")
 	case strings.ContainsAny(text, ".*"):
 		return dnsPeer(strings.TrimSuffix(text, "."))
 	}

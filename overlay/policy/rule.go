@@ -9,13 +9,14 @@ import (
 // Kind is a kind of peer.
 type Kind string
 
-// The kinds of peers. Services, stacks and containers match only on overlay networks. The other kinds except Any match only on the
+// The kinds of peers. Services, stacks, containers and devices match only on overlay networks. The others except Any match only on the
 // ingress network, which leads to the node and the outside.
 const (
 	Any       Kind = "any"
 	Service   Kind = "service"
 	Stack     Kind = "stack"
 	Container Kind = "container"
+	Device    Kind = "device"
 	Range     Kind = "range"
 	// Name is a DNS name, or with "*." all names below one. It matches the addresses that a workload got for it.
 	Name Kind = "name"
@@ -26,6 +27,9 @@ const (
 	// Proxy is the HTTP proxy. It matches like Node, so in a State its rules have the ports of the service's routes.
 	Proxy Kind = "http-proxy"
 )
+
+// Named reports whether peers of this kind are workloads on overlay networks.
+func (k Kind) Named() bool { return k == Service || k == Stack || k == Container || k == Device }
 
 // Peer is the other end of the connections that a rule allows.
 type Peer struct {

@@ -44,7 +44,7 @@ func (s State) Router(vni uint32, addr netip.Addr) netip.Addr {
 type Workload struct {
 	// ID is unique in the cluster, and is not used again.
 	ID string
-	// Kind is Service or Container.
+	// Kind is Service, Container or Device.
 	Kind        Kind
 	Name, Stack string
 	Policy      Policy

@@ -51,10 +51,11 @@ func change(want Device, have *wgtypes.Device, published map[Key]netip.AddrPort,
 				pc.AllowedIPs = append(pc.AllowedIPs, netOf(a))
 			}
 		}
-		if !there || moved(p, old, published[key], now) {
+		calls := p.Endpoint.IsValid()
+		if calls && (!there || moved(p, old, published[key], now)) {
 			pc.Endpoint = net.UDPAddrFromAddrPort(p.Endpoint)
 		}
-		if old.PersistentKeepaliveInterval != keepalive {
+		if calls && old.PersistentKeepaliveInterval != keepalive {
 			pc.PersistentKeepaliveInterval = new(keepalive)
 		}
 		if len(pc.AllowedIPs) > 0 || pc.Endpoint != nil || pc.PersistentKeepaliveInterval != nil {

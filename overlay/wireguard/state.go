@@ -30,7 +30,7 @@ type Device struct {
 // Peer is a peer of a device: another node.
 type Peer struct {
 	// Endpoint is the address that the node announced. It is used until packets arrive from another address,
-	// as from behind NAT, and again when the peer is silent.
+	// as from behind NAT, and again when the peer is silent. Without one, the peer has to call.
 	Endpoint netip.AddrPort
 	// Allowed are the addresses that the peer may send from, and that are routed to it.
 	Allowed []netip.Addr

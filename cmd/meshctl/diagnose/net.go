@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -132,7 +133,7 @@ func printTrace(w io.Writer, format string, t report.Trace) error {
 	return nil
 }
 
-const flowsTable = "table {{.Service}}\t{{.Network}}\t{{.Protocol}}\t{{.Client}}\t{{.To}}\t{{.Backend}}\t{{.Task}}\t{{.Node}}\t{{.State}}\t{{.Idle}}"
+const flowsTable = "table {{.Service}}\t{{.Network}}\t{{.Protocol}}\t{{.From}}\t{{.To}}\t{{.Backend}}\t{{.Task}}\t{{.Node}}\t{{.State}}\t{{.Idle}}"
 
 // FlowsOptions contains the flags of net flows.
 type FlowsOptions struct {
@@ -207,7 +208,7 @@ func followRows(ctx context.Context, w io.Writer, o FlowsOptions, table string, 
 func flowsHeader() formatter.SubHeaderContext {
 	return formatter.SubHeaderContext{
 		"Service": "SERVICE", "Network": "NETWORK", "Protocol": "PROTO", "Client": "CLIENT", "To": "TO", "Backend": "BACKEND",
-		"Task": "TASK", "Node": "NODE", "Origin": "ORIGIN", "State": "STATE", "Idle": "IDLE",
+		"Task": "TASK", "Node": "NODE", "Origin": "ORIGIN", "From": "CLIENT", "Device": "DEVICE", "State": "STATE", "Idle": "IDLE",
 	}
 }
 
@@ -218,12 +219,12 @@ func Trace(ctx context.Context, dockerCLI command.Cli, from, to, format string) 
 	mesh := meshapi.New(dockerCLI.Client())
 	if err := mesh.Get(ctx, "/mesh/net/trace", query, &t); err != nil {
 		// The task may run on another node, which only managers know.
-		task, terr := meshapi.RunningTask(ctx, dockerCLI.Client(), from)
-		if terr != nil {
+		id, node := locate(ctx, dockerCLI, from)
+		if node == "" {
 			return err
 		}
-		query.Set("from", task.ID)
-		if err := mesh.Get(ctx, meshapi.NodesPath+url.PathEscape(task.NodeID)+"/net/trace", query, &t); err != nil {
+		query.Set("from", id)
+		if err := mesh.Get(ctx, meshapi.NodesPath+url.PathEscape(node)+"/net/trace", query, &t); err != nil {
 			return err
 		}
 	}
@@ -234,6 +235,18 @@ func Trace(ctx context.Context, dockerCLI command.Cli, from, to, format string) 
 		return cli.StatusError{StatusCode: 1, Status: "packets from " + t.From + " do not reach " + t.To}
 	}
 	return nil
+}
+
+// locate returns the node of a task or a device, and how it is known there. node is "" if that fails.
+func locate(ctx context.Context, dockerCLI command.Cli, ref string) (id, node string) {
+	var all []report.Device
+	if name, is := strings.CutPrefix(ref, "device/"); is && meshapi.New(dockerCLI.Client()).Get(ctx, report.DevicesPath, nil, &all) == nil {
+		if i := slices.IndexFunc(all, func(d report.Device) bool { return d.Name == name }); i >= 0 {
+			return ref, all[i].NodeID
+		}
+	}
+	task, _ := meshapi.RunningTask(ctx, dockerCLI.Client(), ref) // the caller has a better error
+	return task.ID, task.NodeID
 }
 
 // checkRow is a difference on a node.
@@ -256,6 +269,14 @@ type flowRow struct {
 }
 
 func (r *flowRow) id() string { return fmt.Sprint(r.Network, r.Protocol, r.Client, r.To, r.Backend) }
+
+// From returns the client, with the name of a device in place of its address.
+func (r *flowRow) From() string {
+	if r.Device != "" {
+		return fmt.Sprintf("device/%s:%d", r.Device, r.Client.Port())
+	}
+	return r.Client.String()
+}
 
 // Idle returns how long the connection has been idle.
 func (r *flowRow) Idle() string {

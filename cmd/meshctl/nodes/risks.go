@@ -24,8 +24,9 @@ import (
 
 // risks lists the changes that can take a service down, by the first level that has them. Each function returns causes with remedies.
 var risks = map[store.Level][]func(survey, swarm.Service) []string{
-	store.LevelKinds: {survey.restrictedRoutes, survey.closedRouters, survey.secondWriter},
-	store.LevelMarks: {survey.namesOfNodes, survey.anycastAddresses, survey.ignoredLabels},
+	store.LevelKinds:   {survey.restrictedRoutes, survey.closedRouters, survey.secondWriter},
+	store.LevelMarks:   {survey.namesOfNodes, survey.anycastAddresses, survey.ignoredLabels},
+	store.LevelDevices: {survey.ignoredPrimary},
 }
 
 // survey is what is known of the cluster and of one node before its upgrade.
@@ -121,6 +122,13 @@ func (survey) ignoredLabels(s swarm.Service) (causes []string) {
 		}
 	}
 	return causes
+}
+
+func (survey) ignoredPrimary(s swarm.Service) []string {
+	if s.Spec.Labels[label.Primary] == "" {
+		return nil
+	}
+	return []string{"the label " + label.Primary + " was ignored, and will lead clients only to the task that passes it as a check"}
 }
 
 // namesWithoutPort returns the DNS names for which no rule of a service has a port. An arbitrary name stands for a wildcard.

@@ -18,6 +18,7 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/command/formatter"
 
+	"github.com/meshd/meshd/cmd/meshctl/devices"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/internal/phrase"
@@ -56,6 +57,7 @@ func Add(ctx context.Context, dockerCLI command.Cli, req report.AddCredential, d
 // Remove removes the credentials with a name or an ID.
 func Remove(ctx context.Context, dockerCLI command.Cli, name string) error {
 	var out report.RemovedCredentials
+	began := time.Now()
 	body, err := meshapi.New(dockerCLI.Client()).Do(ctx, http.MethodDelete, report.CredentialsPath, url.Values{"name": {name}})
 	if err = cmp.Or(err, json.Unmarshal(body, &out)); err != nil {
 		return meshapi.Explain(err)
@@ -68,7 +70,7 @@ func Remove(ctx context.Context, dockerCLI command.Cli, name string) error {
 			"but a dashboard there still accepts the passwords in its file.\n", terminal.Printable(manager))
 	}
 	_, err = fmt.Fprintf(dockerCLI.Out(), "Removed %s (%s).\n", name, phrase.Count(len(out.IDs), "credential"))
-	return err
+	return errors.Join(err, devices.AwaitRemoval(ctx, dockerCLI, began, out.Devices...))
 }
 
 // List prints all credentials.

@@ -37,12 +37,12 @@ var audiences = map[store.Kind]audience{
 	store.KindSecret: itsStack, store.KindConfig: itsStack, store.KindContent: itsStack, store.KindImage: itsStack,
 	store.KindDeploy: itsStack, store.KindRevision: itsStack, store.KindStack: itsStack, store.KindClaims: itsStack,
 	store.KindVolume: itsStack, store.KindVolumeOp: itsStack, store.KindRepository: itsStack,
-	store.KindProblem: itsStack, store.KindSilence: itsStack,
+	store.KindProblem: itsStack, store.KindSilence: itsStack, store.KindDevice: itsStack,
 
 	store.KindAddress: allStacks, store.KindAddressReport: allStacks, store.KindConditions: allStacks,
 
 	store.KindFile: nobody, store.KindBlock: nobody, store.KindChannel: nobody,
-	store.KindCredential: nobody, store.KindTrust: nobody, store.KindLogin: nobody,
+	store.KindCredential: nobody, store.KindTrust: nobody, store.KindLogin: nobody, store.KindGateway: nobody,
 }
 
 // Sees implements store.Scope.
@@ -63,6 +63,9 @@ func (s Scope) Sees(v *store.View, o store.Object) bool {
 func (s Scope) shares(v *store.View, o store.Object) bool {
 	if image, ok := o.(*store.Image); ok {
 		return allow.HasRepository(v, s.User, image.Repository)
+	}
+	if d, ok := o.(*store.Device); ok { // otherwise it would name other stacks
+		return len(d.Networks) == 0 && !slices.ContainsFunc(d.Stacks, func(name string) bool { return !s.Covers(name) })
 	}
 	n, ok := o.(*store.Network)
 	return ok && slices.ContainsFunc(s.Stacks, func(name string) bool {

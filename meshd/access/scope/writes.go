@@ -76,6 +76,14 @@ func (w write) check(e store.Event) error {
 		if allow.HasRepository(w.v, w.user, o.Repository) {
 			return w.user.Require(access.Deploy, "recording an image")
 		}
+	case *store.Device:
+		if old, _ := e.Old.(*store.Device); cmp.Or(old, o).User == w.user.Name && w.user.Name != "" {
+			return Device(w.user, o)
+		}
+	case *store.Gateway: // it changes with the devices, and goes with the last one
+		if old := w.v.Gateway(); old != nil && reflect.DeepEqual(old.Gateway, o.Gateway) && (e.New != nil || len(w.v.Devices()) == 1) {
+			return w.user.Require(access.Deploy, "changing devices")
+		}
 	case *store.Silence:
 		return Need(w.user, access.Operator, owner.Of(w.v, o), "silencing this problem")
 	case *store.VolumeOp:
@@ -101,6 +109,17 @@ func Need(u access.User, role access.Role, stack, action string) error {
 		return nil
 	}
 	return u.Refusal(action, role, strings.Fields(stack))
+}
+
+// Device returns an error unless a user may have a device. A network may have the services of any stack.
+func Device(u access.User, d *store.Device) (err error) {
+	if len(d.Networks) > 0 {
+		return u.Require(access.Administer, "a device with --network instead of --stack")
+	}
+	for _, stack := range d.Stacks {
+		err = cmp.Or(err, Need(u, access.Deployer, stack, "a device"))
+	}
+	return err
 }
 
 func (w write) forAdmins(action string) error { return w.user.Refusal(action, access.Admin, nil) }

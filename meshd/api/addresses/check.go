@@ -89,6 +89,9 @@ func checkNew(v *store.View, addr netip.Addr) error {
 
 // ownerOf returns the node, network or service that has an address, or "" if there is none.
 func ownerOf(v *store.View, addr netip.Addr) string {
+	if g := v.Gateway(); g != nil && g.Range.Contains(addr) {
+		return "the range of devices"
+	}
 	for _, n := range v.Nodes() {
 		if n.DataAddr == addr || n.Source == addr {
 			return "node " + candidates.Hostname(v, n.ID)
@@ -112,8 +115,11 @@ func ownerOf(v *store.View, addr netip.Addr) string {
 	return ""
 }
 
-// checkUnused returns an error if the connections of a service come from an address.
+// checkUnused returns an error if the connections of a service come from an address, or devices enter there.
 func checkUnused(v *store.View, addr netip.Addr) error {
+	if g := v.Gateway(); g != nil && g.Entry == addr.String() {
+		return conflict(`devices enter at %s: remove them, or run "meshctl device entry" first`, addr)
+	}
 	for _, s := range v.Services() {
 		for _, spec := range s.PossibleSpecs() {
 			if publish.Names(spec.Labels[label.Egress], addr) {

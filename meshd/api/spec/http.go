@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/network"
@@ -76,6 +77,9 @@ func checkRoutes(v *store.View, labels map[string]string) error {
 		}
 		if err := cmp.Or(plan.CheckPublishCount(label.Publish, r.Publish), plan.CheckAddresses(r.Publish)); err != nil {
 			return fault.Invalid("label %s=%s: %v", label.HTTPPublish, r.Publish, err)
+		}
+		if publish.ToDevices(r.Publish) && slices.ContainsFunc(r.Hosts, func(host string) bool { return strings.Contains(host, "*") }) {
+			return fault.Invalid("label %s=%s: devices cannot resolve a wildcard; list the host names", label.HTTPPublish, r.Publish)
 		}
 	}
 	if l := label.NewerHTTP(labels); l != "" {

@@ -212,8 +212,19 @@ const forUsers = "the API (meshctl swarm update --api)"
 
 // CheckAPIPort returns an error if the swarm or a service uses a TCP port, or may take it without asking.
 func CheckAPIPort(v *store.View, port uint32, ports NodePorts) error {
-	want := hostPort{port, network.TCP}
+	return checkOwnPort(v, hostPort{port, network.TCP}, ports)
+}
+
+// CheckDevicePort does the same for a UDP port.
+func CheckDevicePort(v *store.View, port uint32, ports NodePorts) error {
+	return checkOwnPort(v, hostPort{port, network.UDP}, ports)
+}
+
+func checkOwnPort(v *store.View, want hostPort, ports NodePorts) error {
+	port := want.port
 	switch purpose := reservedPorts(v, uint32(ports.In(v).Gossip))[want]; {
+	case slices.Contains(ports.In(v).encryption(), want):
+		return fault.Invalid("port %d is reserved for encrypted networks", port)
 	case purpose != "" && purpose != forUsers:
 		return fault.Invalid("port %d is already in use by the swarm itself, for %s", port, purpose)
 	case port == 80 || port == 443 || port >= limits.FirstDynamicPort && port <= limits.LastDynamicPort:
@@ -236,6 +247,9 @@ func reservedPorts(v *store.View, gossip uint32) map[hostPort]string {
 	if c := v.Cluster(); c != nil {
 		out[hostPort{c.DataPathPort, network.UDP}] = "overlay networks"
 		out[hostPort{uint32(c.API.Port), network.TCP}] = forUsers
+	}
+	if g := v.Whole().Gateway(); g != nil {
+		out[hostPort{uint32(g.Port), network.UDP}] = "devices"
 	}
 	for _, n := range v.Nodes() {
 		if n.ManagerStatus == nil {

@@ -148,7 +148,10 @@ func (h Handlers) remove(w http.ResponseWriter, r *http.Request, c member.Contro
 				out.IDs = append(out.IDs, t.ID)
 			}
 		}
-		if out.IDs == nil {
+		out.Devices = tx.RemoveDevices(func(d *store.Device) bool {
+			return ref != "" && d.User == ref || slices.ContainsFunc(d.Credentials, func(id string) bool { return slices.Contains(out.IDs, id) })
+		})
+		if out.IDs == nil && out.Devices == nil {
 			return fault.NotFound("credential", ref)
 		}
 		return nil
@@ -184,7 +187,11 @@ func obsolete(v *store.View, c *store.Credential) bool {
 	return c.Dashboard == "" && !v.InForce(c, time.Now()) && (!c.Lasting() || time.Since(c.Expires) > 24*time.Hour)
 }
 
+// renewable is how long an expired device stays, so that its user can renew it.
+const renewable = 30 * 24 * time.Hour
+
 func removeObsolete(tx *store.Tx) error {
+	tx.RemoveDevices(func(d *store.Device) bool { return time.Since(d.Expires) > renewable && tx.Len() < control.MaxBatch })
 	for _, c := range tx.Credentials() {
 		if obsolete(tx.View, c) && tx.Len() < control.MaxBatch {
 			tx.Remove(c)

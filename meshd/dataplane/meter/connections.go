@@ -16,6 +16,9 @@ import (
 // silent for the idle time. maxSilence ends the use where that fails.
 const maxSilence = 72 * time.Hour
 
+// deviceSilence is the same for a device, whose socket no node sees. By default, TCP's keepalive speaks after two hours.
+const deviceSilence = 3 * time.Hour
+
 type socket struct {
 	vni           uint32
 	local, remote netip.AddrPort
@@ -30,13 +33,14 @@ type census struct {
 	sockets map[address]map[socket]sockdiag.Socket
 	found   map[socket]ebpf.Contact
 	silent  map[address]map[sockdiag.Socket]time.Duration
+	devices netip.Prefix
 	err     error
 }
 
 // scan finds the open connections and the last use of all services.
 func (m *Meter) scan() error {
 	c := census{Meter: m, owners: map[address]*service{}, sockets: map[address]map[socket]sockdiag.Socket{}, found: map[socket]ebpf.Contact{}}
-	c.silent = map[address]map[sockdiag.Socket]time.Duration{}
+	c.silent, c.devices = map[address]map[sockdiag.Socket]time.Duration{}, m.cfg.Dataplane.View().VPN.Range.Prefix
 	for _, s := range m.services {
 		s.open, s.pending, s.busy = 0, false, map[string]bool{}
 		for a, current := range s.backends {
@@ -52,7 +56,7 @@ func (m *Meter) scan() error {
 	var evicted []ebpf.Contact
 	keys := map[socket]bool{}
 	for at, k := range m.open {
-		if k.Idle, k.Pending = k.Idle+time.Since(m.scanned), false; c.count(k) {
+		if k.Idle, k.Pending, k.Closing = k.Idle+time.Since(m.scanned), false, true; c.count(k) {
 			evicted, keys[at] = append(evicted, k), true
 		}
 	}
@@ -110,6 +114,9 @@ func (c *census) count(k ebpf.Contact) bool {
 
 func (c *census) isOpen(k ebpf.Contact) bool {
 	at := address{k.VNI, k.Local.Addr()}
+	if c.devices.Contains(at.addr) {
+		return k.Taken && !k.Closing && k.Idle < deviceSilence
+	}
 	if c.sockets[at] == nil {
 		c.sockets[at] = map[socket]sockdiag.Socket{}
 		c.err = cmp.Or(c.err, c.readSockets(at))

@@ -1,4 +1,4 @@
-// Package reset ends the connections to a former primary.
+// Package reset ends the connections to a former primary, and those of removed devices.
 //
 // This package is internal to meshd. Other modules should not import it.
 //
@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/sockdiag"
 )
@@ -39,7 +40,8 @@ type Resetter struct {
 	Flows     func() ([]ebpf.Flow, error)
 	Logger    *slog.Logger
 
-	last []plan.Primary
+	last    []plan.Primary
+	devices []protocol.Device
 	sync.WaitGroup
 }
 
@@ -74,24 +76,31 @@ func (r *Resetter) inside(former []plan.Primary, containers []ipvs.Client) (err 
 }
 
 func (r *Resetter) inContainer(own netip.Addr, p plan.Primary) error {
-	ns, err := r.Namespace(p.VNI, own)
+	return r.visit(ipvs.ClientAddr{VNI: p.VNI, Addr: own}, func(_ *sockdiag.Conn, s sockdiag.Socket) bool {
+		if to := s.Remote.Addr(); to == p.Addr || to == p.VIP {
+			_ = sockdiag.Tickle(s.Remote, s.Local) // like a loss on the way
+		}
+		return own == p.Addr
+	})
+}
+
+// visit calls probe inside a container for each connection of an address. Those for which it returns true get keepalives.
+func (r *Resetter) visit(a ipvs.ClientAddr, probe func(*sockdiag.Conn, sockdiag.Socket) bool) error {
+	ns, err := r.Namespace(a.VNI, a.Addr)
 	if ns == nil {
 		return err
 	}
 	defer ns.Close()
-	served := map[sockdiag.Socket]time.Duration{}
+	probed := map[sockdiag.Socket]time.Duration{}
 	err = link.InContainer(ns, func() error {
-		return sockdiag.EachConnection(own, func(_ *sockdiag.Conn, s sockdiag.Socket) {
-			if to := s.Remote.Addr(); to == p.Addr || to == p.VIP {
-				_ = sockdiag.Tickle(s.Remote, s.Local) // like a loss on the way
-			}
-			if own == p.Addr {
-				served[s] = silence
+		return sockdiag.EachConnection(a.Addr, func(c *sockdiag.Conn, s sockdiag.Socket) {
+			if probe(c, s) {
+				probed[s] = silence
 			}
 		})
 	})
-	if len(served) > 0 {
-		return sockdiag.KeepAlive(ns, served)
+	if len(probed) > 0 {
+		return sockdiag.KeepAlive(ns, probed)
 	}
 	return err
 }

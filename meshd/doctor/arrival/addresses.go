@@ -87,7 +87,7 @@ func selected(labels map[string]string) (items []string) {
 	}
 	routes, _ := route.Parse(labels) // invalid ones are not served
 	for _, r := range routes {
-		items = append(items, strings.Split(r.Publish, ",")...)
+		items = append(items, slices.DeleteFunc(strings.Split(r.Publish, ","), publish.ToDevices)...)
 	}
 	return items
 }

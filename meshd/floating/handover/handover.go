@@ -45,6 +45,8 @@ type Place struct {
 
 // Config configures a Carrier.
 type Config struct {
+	// Follows reports whether the server of a UDP port moves with the address, so that its flows need no relay. It is optional.
+	Follows func(port uint16) bool
 	// Self is the ID of this node.
 	Self string
 	// Nodes connects the nodes. It is a bulk.Node.

@@ -53,6 +53,7 @@ func (d *drainer) survey() (s survey, err error) {
 			switch x := e.Connection; {
 			case outgoing(x, d.addr, s.tasks):
 				s.outgoing = append(s.outgoing, x)
+			case x.Protocol == ipvs.UDP && d.cfg.Follows != nil && d.cfg.Follows(x.To.Port()):
 			case x.To.Addr() == d.addr && !movable(x) && !balanced[callerOf(x)]:
 				if exact && x.Protocol == ipvs.TCP && x.To == x.Backend {
 					x.Phase = ipvs.Closed // its socket decides, since the entry of a vanished client stays for days

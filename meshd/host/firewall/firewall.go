@@ -52,7 +52,7 @@ type Firewall struct {
 	// ports is empty outside of a swarm.
 	ports           []string
 	nodes, managers []netip.Addr
-	public          uint16
+	public, vpn     uint16
 	// allowed holds when each address of Allow expires.
 	allowed map[netip.Addr]time.Time
 }
@@ -150,6 +150,17 @@ func (f *Firewall) SetPublic(port uint16) error {
 	return f.apply()
 }
 
+// SetVPN is like SetPublic for the UDP port of devices.
+func (f *Firewall) SetVPN(port uint16) {
+	f.mu.Lock()
+	changed := f.vpn != port
+	f.vpn = port
+	f.mu.Unlock()
+	if changed {
+		f.update()
+	}
+}
+
 func (f *Firewall) updateSoon() { tick.Wake(f.wake) }
 
 // Run applies changes until ctx ends.
@@ -177,6 +188,7 @@ func (f *Firewall) apply() error {
 	maps.DeleteFunc(f.allowed, func(_ netip.Addr, until time.Time) bool { return !time.Now().Before(until) })
 	nodes := f.nodes
 	want := overlay.NodePorts{Ports: f.ports, Public: f.public, From: slices.AppendSeq(slices.Concat(f.managers, nodes), maps.Keys(f.allowed))}
+	want.VPN = f.vpn
 	f.mu.Unlock()
 	return errors.Join(f.cfg.Open(want), f.save(nodes))
 }

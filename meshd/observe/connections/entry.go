@@ -86,6 +86,7 @@ func (k Key) PortText() string {
 func PeerText(p policy.Peer) string {
 	others := map[policy.Kind]string{
 		policy.Service: "other services", policy.Container: "other containers", policy.Name: "other names", policy.Range: "other addresses",
+		policy.Device: "other devices",
 	}
 	if p == (policy.Peer{Kind: p.Kind}) {
 		return cmp.Or(others[p.Kind], string(p.Kind))

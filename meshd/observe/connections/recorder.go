@@ -117,7 +117,7 @@ func seriesName(p policy.Peer) string {
 	switch p.Kind {
 	case policy.Service:
 		return p.Name
-	case policy.Container, policy.Node:
+	case policy.Container, policy.Device, policy.Node:
 		return "(" + string(p.Kind) + ")"
 	default:
 		return "(outside)"

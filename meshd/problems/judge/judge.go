@@ -44,6 +44,7 @@ func All() []Judge {
 		wholeTopic(nil, judgeLevel),
 		wholeTopic(nil, judgeRoot),
 		wholeTopic(nil, judgeCredentials),
+		wholeTopic(nil, judgeDevices),
 		wholeTopic(nil, judgeSchedules),
 		wholeTopic(nil, judgePassword),
 		wholeTopic(nil, judgeLogLimit),

@@ -12,9 +12,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
-// maxElection is how long a database may need to agree on its primary. The lease in Patroni's sample lasts 30 s.
-const maxElection = 45 * time.Second
-
 // unclearPrimary reports a service whose tasks run, and of which none or several pass the check of label.Primary.
 func (sc *serviceCase) unclearPrimary() *Finding {
 	s := sc.service
@@ -27,13 +24,14 @@ func (sc *serviceCase) unclearPrimary() *Finding {
 	}
 	first := slices.MinFunc(runs, func(a, b *store.Task) int { return a.Status.Timestamp.Compare(b.Status.Timestamp) })
 	f := &Finding{Problem: store.Problem{Severity: store.SeverityError}}
+	lasts := func(since time.Time) bool { return sc.Passed(since.Add(primary.MaxElection)) }
 	switch all := primary.Claimants(sc.View, s); {
-	case s.Primary.Task == "" && sc.Passed(s.Primary.Since.Add(maxElection)) && sc.Passed(first.Status.Timestamp.Add(maxElection)):
+	case s.Primary.Task == "" && lasts(s.Primary.Since) && lasts(first.Status.Timestamp):
 		f.Reason, f.Task, f.Brief = "no_primary", first.ID, " has no primary"
 		f.Cause = fmt.Sprintf("%s, so its clients are refused: no task passes the check in %s (%s)", f.Brief, label.Primary,
 			cmp.Or(first.Claim.Failure, "no result"))
 		f.Advice = fmt.Sprintf("correct the check, or see why the database elects none: `meshctl service logs --tail 20 %s`", s.Spec.Name)
-	case len(all) > 1 && tasklife.Wanted(all[1]) && sc.Passed(all[1].UpdatedAt.Add(maxElection)):
+	case len(all) > 1 && tasklife.Wanted(all[1]) && all[1].Claim.Failure == "" && lasts(all[1].UpdatedAt):
 		f.Reason, f.Task, f.Brief = "several_primaries", all[1].ID, " has several primaries"
 		f.Cause = fmt.Sprintf("%s: %s has the clients, but %s also passes the check in %s", f.Brief, tasklife.Name(sc.View, all[0]),
 			tasklife.Name(sc.View, all[1]), label.Primary)

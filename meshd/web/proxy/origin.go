@@ -22,7 +22,8 @@ import (
 
 // trusts reports whether a is the address of a trusted proxy.
 func (v *view) trusts(a netip.Addr) bool {
-	return len(v.state.Proxies) > 0 && slices.ContainsFunc(v.state.Proxies, func(p netip.Prefix) bool { return p.Contains(a) })
+	return len(v.state.Proxies) > 0 && !v.state.Devices.Contains(a) &&
+		slices.ContainsFunc(v.state.Proxies, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // proxyProtocolListener reads the PROXY protocol header that trusted proxies may send at the start of a connection.
@@ -40,7 +41,16 @@ func (l proxyProtocolListener) Accept() (net.Conn, error) {
 	if v := l.proxy.view.Load(); len(v.state.Proxies) == 0 || !v.trusts(clients.Address(conn.RemoteAddr())) {
 		return conn, nil
 	}
-	return proxyproto.NewConn(conn, proxyproto.WithPolicy(proxyproto.USE), proxyproto.SetReadHeaderTimeout(headerTime)), nil
+	return proxyproto.NewConn(conn, proxyproto.WithPolicy(proxyproto.USE), proxyproto.SetReadHeaderTimeout(headerTime),
+		proxyproto.ValidateHeader(l.refuseDevices)), nil
+}
+
+// refuseDevices keeps a proxy out of private sites.
+func (l proxyProtocolListener) refuseDevices(h *proxyproto.Header) error {
+	if h.SourceAddr != nil && l.proxy.view.Load().state.Devices.Contains(clients.ParsePort(h.SourceAddr.String()).Addr()) {
+		return proxyproto.ErrInvalidAddress
+	}
+	return nil
 }
 
 // findOrigin sets the client's address, and whether it uses HTTPS.

@@ -42,7 +42,8 @@ func (a *admission) valid(v *view) bool {
 	was := a.target
 	return slices.ContainsFunc(a.successors(v), func(t *target) bool {
 		// An address that leaves the node ends nothing, because a floating address takes its connections along.
-		return t == was || !t.Block && t.allowed(a.client) && (t.Publish == was.Publish || t.published(a.request)) &&
+		same := t.Publish == was.Publish && !was.tunnel.Contains(a.client)
+		return t == was || !t.Block && t.allowed(a.client) && (same || t.published(a.request)) &&
 			(t.ForwardAuth == "" || t.ForwardAuth == was.ForwardAuth) && a.validLogin(v, t) && a.validCertificate(v, t)
 	})
 }

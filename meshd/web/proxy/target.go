@@ -33,6 +33,8 @@ type target struct {
 	sleep      web.Sleep
 
 	addresses []netip.Addr      // of this node, which Publish selects
+	tunnel    netip.Prefix      // web.State.Devices
+	devices   []netip.Addr      // those that may use the route
 	auth      *authServer       // nil without forward authentication
 	untrusted route.HeaderNames // identity headers, which clients must not set
 	clientCA  *login.ClientCA   // nil if clients need no certificate
@@ -178,6 +180,11 @@ func (t *target) has(cookie string) bool {
 
 // published reports whether the route is served on the address at which a request arrived.
 func (t *target) published(r *http.Request) bool {
+	if t.tunnel.IsValid() {
+		if from := clients.ParsePort(r.RemoteAddr).Addr(); t.tunnel.Contains(from) {
+			return slices.Contains(t.devices, from)
+		}
+	}
 	if t.Publish == "" {
 		return true
 	}

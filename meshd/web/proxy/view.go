@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/proxy/login"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/publish"
 )
 
 // view is a state compiled for serving requests. It is immutable; each state creates a new view.
@@ -81,6 +82,9 @@ func (v *view) target(of route.Target, before *view) *target {
 	t := &target{Route: of.Route, key: key, stats: earlier.stats, addresses: of.Service.Addresses[of.Route.Publish], held: of.Service.Held}
 	t.service.ID, t.service.Name = of.Service.ID, of.Service.Name
 	t.sleep, t.gauge = of.Service.Sleep, v.gauges[of.Service.ID]
+	if t.tunnel = v.state.Devices; t.Publish == "" || publish.ToDevices(t.Publish) {
+		t.devices = of.Service.Devices
+	}
 	v.targets[key] = t
 	if t.Rate != (route.Rate{}) {
 		if t.limiter = earlier.limiter; t.Rate != earlier.Rate {

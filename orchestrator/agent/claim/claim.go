@@ -18,8 +18,11 @@ const (
 	// The pauses between two checks. A command costs the engine a hundred times as much as a request costs.
 	requestPause, commandPause = 500 * time.Millisecond, time.Second
 	timeout                    = 5 * time.Second
-	// A task fails if so many checks in a row have had no result, for so long.
-	maxMisses, maxSilence = 3, 10 * time.Second
+	// A primary yields to another claimant if so many checks in a row have had no result, for so long. It fails after maxDoubt, which is
+	// longer than the pause for a backup.
+	maxMisses, maxSilence, maxDoubt = 3, 10 * time.Second, 90 * time.Second
+	// textPause limits the writes to the cluster's log for a replica that fails in changing ways.
+	textPause = 30 * time.Second
 )
 
 // Checker runs checks in containers.
@@ -32,6 +35,8 @@ type Checker interface {
 type Task struct {
 	Container string
 	PID       int
+	// Last is the claim that the managers have.
+	Last protocol.Claim
 	// Check returns the present value of the label, or "" if the checks are to end.
 	Check func() string
 	// Report gets each result.
@@ -40,20 +45,24 @@ type Task struct {
 
 // Watch checks a task until ctx or the checks end. An engine that restarts says nothing about the task, which runs on.
 func Watch(ctx context.Context, checker Checker, t Task) {
-	misses, answered := 0, time.Now()
+	misses, answered, changed := 0, time.Now(), time.Time{}
 	for value := t.Check(); value != ""; value = t.Check() {
 		failure, pause, err := t.try(ctx, checker, value)
+		next := protocol.Claim{Passes: failure == "", Failure: failure, Check: primary.Sum(value)}
 		switch misses++; {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
 			misses, answered = 0, time.Now()
-			t.Report(protocol.Claim{Passes: failure == "", Failure: failure})
-		case errdefs.IsUnavailable(err):
-			misses, answered = 0, time.Now()
 		case misses >= maxMisses && time.Since(answered) >= maxSilence:
-			t.Report(protocol.Claim{Failure: "no response"})
+			next.Passes, next.Failure = t.Last.Passes && (errdefs.IsUnavailable(err) || time.Since(answered) < maxDoubt), "no response"
+		default:
+			next = t.Last
 		}
+		if next != t.Last && (next.Passes || t.Last.Passes || next.Check != t.Last.Check || time.Since(changed) >= textPause) {
+			t.Last, changed = next, time.Now()
+		}
+		t.Report(t.Last)
 		tick.Sleep(ctx, pause)
 	}
 }

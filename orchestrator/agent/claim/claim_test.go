@@ -3,6 +3,7 @@ package claim
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -33,13 +34,17 @@ func (s *script) CheckPrimary(ctx context.Context, _ string, _ int, _ primary.Ch
 
 func TestOnlyClearResultsCount(t *testing.T) {
 	for checks, want := range map[string]string{
-		"pfp": "pfp", "phphhp": "ppp", "phhh": "pf", "pbbbbp": "pp", "pbbbbbbbbbb": "pf", "peeeeeeeeeeeeeeebp": "pp",
+		"pfp": "pfp", "phphhp": "p", "phhh": "p?", "fhhh": "f", "pbbbbp": "p",
+		"p" + strings.Repeat("b", 100): "p?f", "p" + strings.Repeat("e", 100) + "p": "p?p",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, got := &script{checks}, ""
 			Watch(t.Context(), s, Task{
-				Check:  func() string { return s.left },
-				Report: func(c protocol.Claim) { got += map[bool]string{true: "p", false: "f"}[c.Passes] },
+				Check: func() string { return s.left },
+				Report: func(c protocol.Claim) {
+					letter := map[[2]bool]string{{true, false}: "p", {true, true}: "?", {false, true}: "f"}[[2]bool{c.Passes, c.Failure != ""}]
+					got = strings.TrimSuffix(got, letter) + letter
+				},
 			})
 			if got != want {
 				t.Errorf("the checks %s gave %s, want %s", checks, got, want)

@@ -60,6 +60,11 @@ func AdmitService(v *store.View, spec *swarm.ServiceSpec, old *store.Service) er
 			return err
 		}
 	}
+	if strings.Contains(s.Labels[label.AllowFrom]+s.Labels[label.AllowTo], "device/") { // an earlier manager would refuse all clients
+		if err := v.Require("a rule for a device", store.Need{Level: store.LevelDevices}); err != nil {
+			return err
+		}
+	}
 	switch mode, origin := s.Mode(v); {
 	case unseen != "" && Asks(s.Labels):
 		return invalid("a service on network %s cannot have a network policy, because meshd filters only overlay networks", unseen)

@@ -73,6 +73,6 @@ func (d *Demand) usesIdentities(on swarm.NetworkAttachmentConfig) bool {
 
 func namesWorkloads(p policy.Policy) bool {
 	return !p.Audit && slices.ContainsFunc(slices.Concat(p.From.Rules, p.To.Rules), func(r policy.Rule) bool {
-		return r.Peer.Kind == policy.Service || r.Peer.Kind == policy.Stack || r.Peer.Kind == policy.Container
+		return r.Peer.Kind.Named()
 	})
 }

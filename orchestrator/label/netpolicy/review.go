@@ -101,7 +101,11 @@ func (s Subject) peers() []policy.Peer {
 // Problem returns why a rule of a member allows no connection, or "" if it may allow some.
 func (r *Review) Problem(m *Member, rule policy.Rule, inbound bool) string {
 	switch p := rule.Peer; {
-	case p.Kind == policy.Service || p.Kind == policy.Stack || p.Kind == policy.Container:
+	case p.Kind == policy.Device:
+		if d := r.view.Whole().DeviceByName(p.Name); d == nil || d.Name != p.Name || len(d.Networks) == 0 && !slices.Contains(d.Stacks, m.Stack) {
+			return "this stack has no such device"
+		}
+	case p.Kind.Named():
 		return r.peerProblem(m, rule, inbound)
 	case p.Kind == policy.Proxy && !m.Routed:
 		return "there is no route by host name"

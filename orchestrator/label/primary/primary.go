@@ -9,8 +9,10 @@ package primary
 
 import (
 	"cmp"
+	"hash/crc32"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -25,6 +27,17 @@ const Primary, Replica = "primary", "replica"
 // Used reports whether a service leads only to its primary. s may be nil.
 func Used(s *store.Service) bool { return s != nil && s.Active().Labels[label.Primary] != "" }
 
+// MaxElection is how long a database may need to agree on its primary. The lease in Patroni's sample lasts 30 s.
+const MaxElection = 45 * time.Second
+
+// Sum returns the protocol.Claim.Check for a value of the label.
+func Sum(value string) uint32 { return crc32.ChecksumIEEE([]byte(value)) }
+
+// Checked reports whether a task has a result of the check that its service has now.
+func Checked(s *store.Service, t *store.Task) bool {
+	return t.Claim.Check == Sum(s.Active().Labels[label.Primary])
+}
+
 // Runs reports whether a task is a running replica on a node that can report its checks.
 func Runs(v *store.View, t *store.Task) bool {
 	n := v.Node(t.NodeID)
@@ -32,12 +45,15 @@ func Runs(v *store.View, t *store.Task) bool {
 }
 
 // Claimants returns the tasks that pass the check. The first gets the connections: the present primary, or else the one that has waited
-// longest. Tasks that are stopping come last, because they take no new connections.
+// longest. Those whose checks have fallen silent come later, and last those that are stopping, because they take no new connections.
 func Claimants(v *store.View, s *store.Service) []*store.Task {
 	all := slices.DeleteFunc(v.TasksOfService(s.ID), func(t *store.Task) bool { return !t.Claim.Passes || !Runs(v, t) })
 	rank := func(t *store.Task) (n int) {
 		if !tasklife.Wanted(t) {
-			n = 2
+			n = 4
+		}
+		if t.Claim.Failure != "" {
+			n += 2
 		}
 		if t.ID != s.Primary.Task {
 			n++

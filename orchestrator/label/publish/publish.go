@@ -16,6 +16,14 @@ import (
 // WithinDefault at the end of a list limits the other selectors to the node's default addresses. Earlier versions take it for an unknown interface.
 const WithinDefault = "within-default"
 
+// Devices in the list of a route selects the tunnel of devices. Earlier versions take it for an unknown interface, too.
+const Devices = "devices"
+
+// ToDevices reports whether a list has Devices.
+func ToDevices(list string) bool {
+	return slices.ContainsFunc(strings.Split(list, ","), func(item string) bool { return strings.TrimSpace(item) == Devices })
+}
+
 // List returns the list of selectors for a port, and whether the labels of its service have one.
 func List(labels map[string]string, port uint32) (list string, given bool) {
 	if list, given = labels[label.Publish+"."+strconv.Itoa(int(port))]; !given {

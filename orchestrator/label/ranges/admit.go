@@ -33,6 +33,9 @@ func (r Range) checkNetworks(v *store.View) error {
 	if r.Second() {
 		return nil
 	}
+	if g := v.Gateway(); g != nil && r.Prefix.Bits() >= g.Range.Bits() && g.Range.Overlaps(r.Prefix) {
+		return fmt.Errorf("%s is within %s, the range of devices", r.Prefix, g.Range)
+	}
 	if n := r.Network; r.Prefix.Addr().Is6() && !n.Spec.IPv6Enabled || r.Prefix.Addr().Is4() && !n.IPv4Enabled() {
 		return fmt.Errorf("network %s does not have the IP version of %s", n.Spec.Name, r.Prefix)
 	}
@@ -82,6 +85,11 @@ func (r Range) checkServices(v *store.View, self *store.Service) error {
 
 // CheckSubnets returns an error if the subnets of a new network would hide a whole range.
 func CheckSubnets(v *store.View, subnets *swarm.IPAMOptions) error {
+	for _, c := range cmp.Or(subnets, &swarm.IPAMOptions{}).Configs {
+		if g := v.Gateway(); g != nil && g.Range.Overlaps(c.Subnet) {
+			return fmt.Errorf("the subnet overlaps %s, the range of devices", g.Range)
+		}
+	}
 	for _, s := range v.Services() {
 		for _, p := range Listed(s) {
 			if covers(subnets, p) {

@@ -1,13 +1,17 @@
 package allocator
 
 import (
+	"cmp"
 	"errors"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/leader/allocator/ipam"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -55,6 +59,9 @@ func (l *Loop) avoidedPrefixes(tx *store.Tx) [][]netip.Prefix {
 		used = append(used, own...)
 	}
 	occupied := l.occupiedPrefixes(tx)
+	if g := tx.Gateway(); g != nil {
+		occupied = append(slices.Clip(occupied), g.Range.Prefix)
+	}
 	near := slices.Concat(occupied, ipam.Narrow(used))
 	for _, list := range l.allocs.ranges {
 		near = append(near, ipam.Narrow(list)...)
@@ -66,6 +73,20 @@ func (l *Loop) avoidedPrefixes(tx *store.Tx) [][]netip.Prefix {
 		}
 	}
 	return append(out, near, occupied)
+}
+
+// UsedRanges returns the ranges that networks, routers and the machines of nodes are known to use.
+func UsedRanges(tx *store.Tx) []netip.Prefix {
+	out := append(nodeAddrs(tx), ipam.Narrow(reportedNetworks(tx))...)
+	for _, n := range tx.Networks() {
+		for _, c := range cmp.Or(n.IPAMOptions, n.Spec.IPAMOptions, &swarm.IPAMOptions{}).Configs {
+			out = append(out, c.Subnet)
+		}
+	}
+	for _, s := range tx.Services() {
+		out = append(out, ipam.Narrow(ranges.Listed(s))...)
+	}
+	return out
 }
 
 // reportedNetworks returns the networks that the nodes' machines use.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/images/sources"
-	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -58,7 +57,8 @@ type updater struct {
 
 // reconcileUpdate moves the slots to the current version of the template, a few at a time.
 func (u *updater) reconcileUpdate(slots []*slot, d *decision) {
-	if u.status.isNewUpdate() && slices.ContainsFunc(slots, func(s *slot) bool { return u.outdated(s) || u.movesToNewVersion(s) || s.reloading() }) {
+	changes := func(s *slot) bool { return u.outdated(s) || u.movesToNewVersion(s) || s.reloading() }
+	if u.status.isNewUpdate() && (u.hasNewCheck() || slices.ContainsFunc(slots, changes)) {
 		u.status.startUpdate()
 	}
 	status := u.status.current()
@@ -73,10 +73,11 @@ func (u *updater) reconcileUpdate(slots []*slot, d *decision) {
 		u.status.handleFailure(r.failed[0], r.config.FailureAction)
 	case u.mayBeBroken(), len(r.outdated) > 0 && u.heldByVerdict():
 	case len(r.outdated) > 0:
-		u.updateMore(u.primaryLast(r, slots), d)
+		u.updateMore(u.primaryLast(r, slots, d), d)
 	case r.waiting, r.updating > 0, !u.completeWithout(len(r.unplaced), slots):
 	case r.givenUp != nil:
 		u.status.handleFailure(r.givenUp, swarm.UpdateFailureActionPause)
+	case u.awaitsPrimary(r, d):
 	case r.monitorUntil.After(u.now):
 		d.wake(r.monitorUntil)
 	default:
@@ -192,22 +193,6 @@ func latest(a, b time.Time) time.Time {
 		return a
 	}
 	return b
-}
-
-// primaryLast narrows the update of a service with a primary to one task at a time. A running task is replaced only while all new ones are
-// healthy, and the primary after all others.
-func (u *updater) primaryLast(r rollout, slots []*slot) rollout {
-	if !primary.Used(u.service) {
-		return r
-	}
-	unwell := slices.ContainsFunc(slots, func(s *slot) bool { return !s.running && slices.ContainsFunc(s.tasks, u.isCurrent) })
-	others := len(r.outdated) > 1
-	r.outdated = slices.DeleteFunc(r.outdated, func(s *slot) bool { return s.running && (unwell || others && u.hasPrimary(s)) })
-	if r.config.Parallelism = 1; slices.ContainsFunc(r.outdated, func(s *slot) bool { return !s.running }) {
-		// Members that are down may need each other to become healthy.
-		r.outdated, r.config.Parallelism = slices.DeleteFunc(r.outdated, func(s *slot) bool { return s.running }), 0
-	}
-	return r
 }
 
 // updateMore begins to update as many further slots as the parallelism allows.

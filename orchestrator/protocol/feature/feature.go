@@ -44,4 +44,6 @@ var (
 	OneOff      = Feature{Level: 3} // one-off commands
 	ViewerTasks = Feature{Level: 3} // a task gets a socket of the API that only reads
 	VolumeMarks = Feature{Level: 3} // each copy of a volume has a mark
+
+	Devices = Feature{Level: 4, Plugin: Waking.Plugin} // tasks exchange packets with devices, which needs eBPF as well
 )

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/internal/nftset"
 	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/overlay/nft/table"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // NodesTable gives the mark of OpenTable to what other nodes send to the ports of this one, so that a firewall accepts these packets
@@ -25,8 +26,12 @@ const nodesPorts = "ports"
 // NodePorts lists ports as firewalls write them, with spaces between them: "2377/tcp 4789/udp".
 type NodePorts string
 
-// PublicTCP stands in place of the protocol for a TCP port that is open for all addresses.
-const PublicTCP = "public"
+const (
+	// PublicTCP and PublicUDP stand in place of the protocol for a port that is open for all addresses.
+	PublicTCP, PublicUDP = "public", "public-udp"
+	// FromVPN stands in place of a port for all that the gateway for devices has let pass.
+	FromVPN = "vpn"
+)
 
 func nodesTable() *nftables.Table {
 	return &nftables.Table{Name: NodesTable, Family: nftables.TableFamilyINet}
@@ -57,18 +62,22 @@ func putNodePorts(p NodePorts, reversePath []expr.Any) error {
 			c.FlushChain(ch)
 		}
 		for port := range strings.FieldsSeq(string(p)) {
+			if port == FromVPN {
+				table.AddRule(c, mark, string(p), rule.From(wellknown.VPNLink), setMark(openMark), rule.Accept())
+				continue
+			}
 			text, network, _ := strings.Cut(port, "/")
 			number, err := strconv.ParseUint(text, 10, 16)
 			if err != nil {
 				return fmt.Errorf("port %s: %w", port, err)
 			}
-			if network == PublicTCP {
-				table.AddRule(c, mark, string(p), rule.PortOf(unix.IPPROTO_TCP, rule.DestinationPort, uint16(number)), setMark(openMark), rule.Accept())
-				continue
-			}
 			protocol := byte(unix.IPPROTO_UDP)
-			if network == "tcp" {
+			if network == "tcp" || network == PublicTCP {
 				protocol = unix.IPPROTO_TCP
+			}
+			if network == PublicTCP || network == PublicUDP {
+				table.AddRule(c, mark, string(p), rule.PortOf(protocol, rule.DestinationPort, uint16(number)), setMark(openMark), rule.Accept())
+				continue
 			}
 			table.AddRule(c, ports, string(p), rule.PortOf(protocol, rule.DestinationPort, uint16(number)), reversePath, setMark(openMark), rule.Accept())
 		}

@@ -160,7 +160,7 @@ func (c policyCompiler) addRestricted(chain *table.Chain, s workloadSide) {
 func (c policyCompiler) matchWorkload(s workloadSide, r policy.Rule) (match []expr.Any, possible bool) {
 	identities := mapNames
 	switch r.Peer.Kind {
-	case policy.Service, policy.Container:
+	case policy.Service, policy.Container, policy.Device:
 	case policy.Stack:
 		identities = mapStacks
 	default:

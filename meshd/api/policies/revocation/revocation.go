@@ -36,6 +36,13 @@ func Find(v *store.View, events []store.Event) (out []dispatcher.Revocation) {
 			if old, _ := e.Old.(*store.Secret); old == nil || e.New == nil || !bytes.Equal(old.Spec.Data, o.Spec.Data) {
 				r = ofSecret(v, o)
 			}
+		case *store.Device:
+			if e.New == nil {
+				r.Names = []string{"device/" + o.Name}
+				for _, stack := range o.Stacks {
+					r.Names = append(r.Names, "stack/"+stack)
+				}
+			}
 		case *store.Cluster:
 			if old, _ := e.Old.(*store.Cluster); old != nil && swarmNarrows(old.Spec.Labels, o.Spec.Labels) {
 				r = dispatcher.Revocation{Names: []string{"swarm"}, Waits: func(v *store.View) (bool, []string) { return untranslated(v), nil }}
@@ -50,7 +57,8 @@ func Find(v *store.View, events []store.Event) (out []dispatcher.Revocation) {
 
 // missed returns what the state shows of changes that this manager has not seen: ports that are still being closed, and a doubt about the rest.
 func missed(v *store.View) (out []dispatcher.Revocation) {
-	if slices.ContainsFunc(v.Services(), func(s *store.Service) bool { return Narrows(v, s.Active(), &swarm.ServiceSpec{}) }) {
+	opens := func(s *store.Service) bool { return Narrows(v, s.Active(), &swarm.ServiceSpec{}) }
+	if v.Gateway() != nil || slices.ContainsFunc(v.Services(), opens) {
 		out = append(out, dispatcher.Revocation{})
 	}
 	for _, s := range v.Services() {

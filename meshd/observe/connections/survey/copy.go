@@ -97,7 +97,7 @@ func possible(v *store.View, p policy.Peer, folded bool) bool {
 	switch p.Kind {
 	case policy.Service:
 		return !p.Range.IsValid() && (folded && p.Name == "" || v.ServiceByName(p.Name) != nil)
-	case policy.Container, policy.Name, policy.Range, policy.Node, policy.Outside, policy.Proxy:
+	case policy.Container, policy.Device, policy.Name, policy.Range, policy.Node, policy.Outside, policy.Proxy:
 		return true
 	default:
 		return false

@@ -40,7 +40,7 @@ func (d *draft) keepRules(closing []policy.Peer, entries []connections.Entry) {
 func (d *draft) addRefused(k connections.Key) {
 	before, why := len(d.from)+len(d.to), ""
 	switch {
-	case k.From.Kind != policy.Service && k.From.Kind != policy.Container:
+	case !k.From.Kind.Named():
 		k.From, why = policy.Peer{Kind: policy.Outside}, "write rules for visitors yourself"
 	case k.Reason == connections.ByRestriction, k.Reason == connections.ByChange && k.To.Kind == policy.Range, k.Folded, !exact(k):
 		why = string(k.Reason)
