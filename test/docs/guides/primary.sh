@@ -1,5 +1,6 @@
-# shellcheck shell=bash disable=SC2034 # lab.sh reads page
+# shellcheck shell=bash disable=SC1091,SC2034,SC2154 # lab.sh sets repo and reads page
 page=docs/databases.md
+. "$repo/test/docs/requests.sh"
 
 export REDIS_IMAGE=redis:8
 follow fail-over-to-a-replica
