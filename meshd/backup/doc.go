@@ -7,7 +7,7 @@
 //
 // A backup is
 //
-//	meshd backup 3\n     the format's name and version, which is the level of the cluster (store.Level)
+//	meshd backup 4\n     the format's name and version, which is the level of the cluster (store.Level)
 //	a gzip stream of     (RFC 1952; its checksum detects damage)
 //	  Info \n            in JSON
 //	  a snapshot         of orchestrator/store, as managers have them on disk

@@ -20,6 +20,11 @@ import (
 // The volumes of the services shop and blog were backed up, and that of shop was then moved to node2. Never regenerate them.
 const levelTwo, levelTwoNode = "testdata/d37aca29/", "bb26krw0d6fg78od8xe245qor"
 
+// levelThree has the same of meshd f13c2b28, the last release of level 3, as the only node of a lab. The stack shop has a volume with a
+// backup, a sleeping service, a silenced problem, grants, a user and a trust. There is a channel and a floating address.
+// Never regenerate them.
+const levelThree, levelThreeNode = "testdata/f13c2b28/", "05tsarel73itaspalzoo2f3e2"
+
 // checkVolumes checks that the volumes still have their owners and their backups.
 func checkVolumes(t *testing.T, s *store.Store, level store.Level) {
 	t.Helper()
@@ -37,8 +42,8 @@ func checkVolumes(t *testing.T, s *store.Store, level store.Level) {
 	})
 }
 
-// checkWhole checks that a store has all objects of the backup, with the same values in all their fields.
-func checkWhole(t *testing.T, s *store.Store) {
+// checkWhole checks that a store has all objects of the backup in dir, with the same values in all their fields.
+func checkWhole(t *testing.T, s *store.Store, dir string) {
 	t.Helper()
 	objects := func(r io.Reader) (out []any) {
 		for d := json.NewDecoder(r); d.More(); {
@@ -55,7 +60,7 @@ func checkWhole(t *testing.T, s *store.Store) {
 	if err := s.Snapshot()(&snapshot); err != nil {
 		t.Fatal(err)
 	}
-	file := bytes.TrimPrefix(must(os.ReadFile(levelTwo+"swarm.backup")), []byte("meshd backup 2\n"))
+	_, file, _ := bytes.Cut(must(os.ReadFile(dir+"swarm.backup")), []byte("\n"))
 	got, want := objects(&snapshot), objects(must(gzip.NewReader(bytes.NewReader(file))))
 	if len(got) != len(want) {
 		t.Errorf("%d objects, want %d", len(got), len(want))
@@ -67,16 +72,38 @@ func checkWhole(t *testing.T, s *store.Store) {
 	}
 }
 
-func TestRaftStateOfLevelTwo(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "raft")
-	if err := os.CopyFS(dir, os.DirFS(levelTwo+"raft")); err != nil {
+func TestStateOfLevelTwo(t *testing.T) {
+	testFixture(t, levelTwo, levelTwoNode, store.LevelKinds, checkVolumes)
+}
+
+func TestStateOfLevelThree(t *testing.T) {
+	testFixture(t, levelThree, levelThreeNode, store.LevelMarks, func(t *testing.T, s *store.Store, level store.Level) {
+		s.View(func(v *store.View) {
+			if v.Level() != level || v.TrustByName("github-shop") == nil || v.Stack("shop") == nil || len(v.Repositories()) != 1 {
+				t.Errorf("level %d, want %d with the trust, the grants and the backup of shop", v.Level(), level)
+			}
+		})
+	})
+}
+
+// testFixture opens a backup and the raft state beside it. It checks the latter again after the level has risen.
+func testFixture(t *testing.T, fixture, node string, level store.Level, check func(*testing.T, *store.Store, store.Level)) {
+	_, s, err := backup.Read(bytes.NewReader(must(os.ReadFile(fixture + "swarm.backup"))))
+	if err != nil {
 		t.Fatal(err)
 	}
-	s, raft, stop := openRaft(t, dir, levelTwoNode)
-	checkWhole(t, s)
-	checkVolumes(t, s, store.LevelKinds)
+	checkWhole(t, s, fixture)
+	check(t, s, level)
+
+	dir := filepath.Join(t.TempDir(), "raft")
+	if err := os.CopyFS(dir, os.DirFS(fixture+"raft")); err != nil {
+		t.Fatal(err)
+	}
+	s, raft, stop := openRaft(t, dir, node)
+	checkWhole(t, s, fixture)
+	check(t, s, level)
 	storetest.Do(t, s, raft, func(tx *store.Tx) {
-		next := *tx.Node(levelTwoNode)
+		next := *tx.Node(node)
 		next.Description = store.WithVersion(next.Description, "1.2.3")
 		tx.Update(&next)
 	})
@@ -85,15 +112,6 @@ func TestRaftStateOfLevelTwo(t *testing.T) {
 		t.Fatal(err)
 	}
 	stop()
-	s, _, _ = openRaft(t, dir, levelTwoNode)
-	checkVolumes(t, s, store.Capability)
-}
-
-func TestBackupOfLevelTwo(t *testing.T) {
-	_, s, err := backup.Read(bytes.NewReader(must(os.ReadFile(levelTwo + "swarm.backup"))))
-	if err != nil {
-		t.Fatal(err)
-	}
-	checkWhole(t, s)
-	checkVolumes(t, s, store.LevelKinds)
+	s, _, _ = openRaft(t, dir, node)
+	check(t, s, store.Capability)
 }
