@@ -23,6 +23,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/api"
+	"github.com/meshd/meshd/meshd/api/devices"
 	"github.com/meshd/meshd/meshd/manager"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/admission"
@@ -199,9 +200,10 @@ func (n *simNode) start() {
 		Client: agent.Remote(client), Runner: n.engine, Engine: n.engine, Dataplane: agenttest.NewDataplane(),
 		Guard: n.guard, Logger: log, Now: n.now,
 	}
-	orders := http.NotFoundHandler()
+	orders := http.NewServeMux()
+	devices.Register(orders, n.handshakes)
 	if n.host != nil {
-		orders = n.startVolumes(ctx, g, client, &cfg)
+		orders.Handle("/", n.startVolumes(ctx, g, client, &cfg))
 	}
 	calls := tunnel.NewNode(tunnel.NodeConfig{Dial: client.DialTunnel, Handler: orders, Logger: log})
 	cfg.Tunnels = calls.Accept
@@ -219,6 +221,17 @@ func (n *simNode) start() {
 		n.up, n.manager = false, nil
 		n.mu.Unlock()
 	}
+}
+
+// handshakes stands in for a gateway on a manager, which admits all devices.
+func (n *simNode) handshakes() (map[netip.Addr]time.Time, error) {
+	last := map[netip.Addr]time.Time{}
+	n.control().Store().View(func(v *store.View) {
+		for _, d := range v.Devices() {
+			last[d.Addr] = time.Time{}
+		}
+	})
+	return last, nil
 }
 
 // crash stops the daemon without any message to other nodes.

@@ -1,6 +1,7 @@
 package meshd
 
 import (
+	"encoding/base64"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -67,6 +68,11 @@ func playTenants(t *testing.T, seed, variant uint64, withShop bool) (ofShop, ofB
 			n.engine.setScripted()
 		}
 		shop, bank := newTenant(s, "shop", seed, 0), newTenant(s, "bank", seed+1<<32, variant)
+		ops := &tenant{simulation: s, stack: "ops", shape: s.rng} // has the first device, which opens the port
+		ops.deploy(access.Admin, ops.plainService("web"))
+		if !ops.addDevice(access.Admin, report.AddDevice{Name: "ops", Stacks: []string{"ops"}, Endpoint: s.nodes[0].addr.Addr().String()}) {
+			t.Fatal(ops.seen[len(ops.seen)-1])
+		}
 		if withShop { // an admin lets bank wait for this one, so it keeps its state
 			api := shop.plainService("api")
 			api.TaskTemplate.ContainerSpec.Args = []string{"shop is broken"}
@@ -78,9 +84,11 @@ func playTenants(t *testing.T, seed, variant uint64, withShop bool) (ofShop, ofB
 				shop.intrude()
 				shop.intrude()
 				shop.work(access.Deployer, "web", "db", "bank_web", "bank_db", "bank_jobs")
+				shop.changeDevices("shop", "bank")
 			}
 			time.Sleep(tenantRest / 3) // the list of problems rests after each change, and so could skip a passing state of bank
 			bank.work(access.Admin, "web", "db", "shop_api")
+			bank.changeDevices("bank")
 			if time.Sleep(tenantRest); round == tenantRounds-1 {
 				s.nodes[1].crash()
 				time.Sleep(tenantRest)
@@ -185,6 +193,24 @@ func (u *tenant) deploy(role access.Role, s swarm.ServiceSpec) {
 	}
 }
 
+func (u *tenant) addDevice(role access.Role, d report.AddDevice) bool {
+	d.PublicKey, d.Life = base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "%32s", d.Name)), time.Hour
+	return u.send(role, http.MethodPost, report.DevicesPath, d, nil)
+}
+
+// changeDevices tries to renew or remove a device of each stack, and to add one. The deployers of all stacks have the same user name.
+func (u *tenant) changeDevices(stacks ...string) {
+	for _, stack := range stacks {
+		if path := fmt.Sprint(report.DevicesPath, "/", stack, u.content.IntN(3)); u.content.IntN(2) == 0 {
+			u.send(access.Deployer, http.MethodPost, path+"/renew", report.RenewDevice{Life: time.Hour}, nil)
+		} else {
+			u.send(access.Deployer, http.MethodDelete, path, nil, nil)
+		}
+		name := fmt.Sprint(u.stack, u.content.IntN(3))
+		u.addDevice(access.Deployer, report.AddDevice{Name: name, Stacks: []string{stack}, Inbound: u.content.IntN(2) == 0})
+	}
+}
+
 // intrude does something that could reach bank.
 func (u *tenant) intrude() {
 	theirs := "bank_" + anyOf(u.shape, "web", "db", "jobs")
@@ -220,6 +246,7 @@ func (u *tenant) look() {
 	for _, path := range []string{
 		"/services?status=true", "/tasks", "/secrets", "/configs", "/nodes", "/mesh/volumes", report.ProblemsPath, report.GrantsPath,
 		report.PolicyPath, report.PolicyPath + "/suggest?stack=" + u.stack, report.RevocationsPath, report.StacksPath + u.stack + "/history",
+		report.DevicesPath,
 	} {
 		u.get(path, nil)
 	}

@@ -18,7 +18,7 @@ var incidental = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z|\b\w{25,26}\b|\b[0
 	`\b300(0[3-9]|[1-9]\d)\b`)
 
 // incidentalFields have versions, and the cluster's own keys.
-var incidentalFields = []string{"Version", "TLSInfo"}
+var incidentalFields = []string{"Version", "TLSInfo", "GatewayKey"}
 
 func (tr *transcript) add(title, body string) {
 	var value any

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -27,6 +28,8 @@ import (
 	"github.com/meshd/meshd/meshd/web/measure"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/logs"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -45,6 +48,27 @@ func objectsOfStack(t testing.TB, stack string) []store.Object {
 	task := membertest.RunningTask(s, 1)
 	task.ID, task.NetworksAttachments = id, []swarm.NetworkAttachment{{Network: swarm.Network{ID: "sharedid"}}}
 	return []store.Object{s, n, secret, config, task, &store.Spec{ServiceID: id, Number: 1, Template: s.Spec.TaskTemplate}, membertest.OwnedVolume(name.Name, name.Name)}
+}
+
+// addDevices adds a device of each stack's deployer, and two that reach more than shop.
+func addDevices(tx *store.Tx) {
+	g := &store.Gateway{Gateway: protocol.Gateway{Entry: "node1id", PrivateKey: make([]byte, 32)}, Host: "sesame.example"}
+	g.Range.Prefix = netip.MustParsePrefix("10.160.0.0/18")
+	tx.Create(g)
+	for user, d := range map[string]protocol.Device{
+		"deployer-shop":  {Name: "shop-pc", Stacks: []string{"shop"}},
+		"deployer-zebra": {Name: "zebra-pc", Stacks: []string{"zebra"}},
+		"deployer":       {Name: "both", Stacks: []string{"shop", "zebra"}},
+		"admin":          {Name: "wide", Stacks: []string{"shop"}, Networks: []string{"zebra_x"}},
+	} {
+		d.ID, d.Addr = d.Name, g.Range.At(9)
+		tx.Create(&store.Device{Device: d, User: user})
+	}
+	for _, n := range tx.Nodes() {
+		next := *n
+		next.Description.Engine.Plugins = append(slices.Clip(n.Description.Engine.Plugins), store.Plugin(feature.Devices))
+		tx.Update(&next)
+	}
 }
 
 // shopAndZebra returns a cluster with these two stacks, which share a network.
@@ -72,9 +96,10 @@ func shopAndZebra(t *testing.T, change ...func(*api.Config)) *apitest.Rig {
 		c.Spec.Labels = map[string]string{label.PolicyOfStack + "zebra": "deny", label.PolicyOfStack + "shop": "deny"}
 		c.Spec.CAConfig.ExternalCAs = []*swarm.ExternalCA{{URL: "https://sesame.example"}}
 		tx.Update(&c)
+		addDevices(tx)
 		return nil
 	})
-	r.Control.Revoked = []string{"service/zebra_x", "stack/zebra"}
+	r.Control.Revoked = []string{"service/zebra_x", "stack/zebra", "device/zebra-pc"}
 	r.Engine.Past = []string{`{"Type":"container","Action":"exec_start: sesame","timeNano":2000000000}`}
 	r.Engine.Networks[1]["Name"] = "zebra_local"
 	node := http.NewServeMux()
@@ -164,7 +189,7 @@ func TestViewersReadTheirStacks(t *testing.T) {
 	for _, path := range []string{
 		"/services", "/tasks", "/networks", "/networks/shared?verbose=1", "/secrets", "/configs", "/events?" + untilNow(), "/mesh/logs?service=shop_x",
 		"/mesh/problems", "/mesh/usage", "/mesh/http", "/mesh/policy", "/mesh/dashboard/live", "/mesh/dashboard/live?node=node1", "/mesh/dashboard/activity",
-		"/mesh/requests",
+		"/mesh/requests", "/mesh/devices",
 	} {
 		var both sync.WaitGroup // clients share some results
 		for _, user := range []*apitest.Rig{shop, all} {

@@ -89,6 +89,14 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - --y --- --y y 200 POST /mesh/policy/stack/deny?name=shop
 - --- --- --- y 200 POST /mesh/policy/stack/allow?name=shop
 
+- yyy yyy yyy y 200 GET /mesh/devices
+- --y --- --y y 201 POST /mesh/devices {DEVICE,"Stacks":["shop"]}
+- --- --- --y y 201 POST /mesh/devices {DEVICE,"Stacks":["shop","zebra"]}
+- --- --- --- y 201 POST /mesh/devices {DEVICE,"Networks":["shop_y"]}
+- --y --? --- - 200 POST /mesh/devices/shop-pc/renew {"Life":60000000000}
+- --y --? --- y 204 DELETE /mesh/devices/shop-pc
+- --- --- --- y 204 POST /mesh/device-entry {"Entry":"node1"}
+
 - yyy ??? yyy y 200 GET /mesh/stacks/shop/history
 - -yy -?? -yy y 200 POST /mesh/stacks/shop/rollback {"Number":1}
 - --y --- --y y 200 POST /mesh/stacks/shop/check {}

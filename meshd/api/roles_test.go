@@ -27,7 +27,9 @@ import (
 // tableUsers are the columns of roleTable, as ROLE or ROLE-STACK.
 var tableUsers = strings.Fields("nobody viewer-shop operator-shop deployer-shop viewer-zebra operator-zebra deployer-zebra viewer operator deployer admin")
 
-var expand = strings.NewReplacer("LABEL", `"Labels":{"`+store.StackLabel+`":"shop"}`, "TASK", `"TaskTemplate":{"ContainerSpec":{"Image":"nginx"}}`).Replace
+var expand = strings.NewReplacer("LABEL", `"Labels":{"`+store.StackLabel+`":"shop"}`,
+	"TASK", `"TaskTemplate":{"ContainerSpec":{"Image":"nginx"}}`,
+	"DEVICE", `"Name":"new","Life":60000000000,"PublicKey":"`+strings.Repeat("B", 42)+`A="`).Replace
 
 type roleRow struct {
 	marks              string
@@ -68,7 +70,7 @@ func newTeam(t *testing.T) *team {
 		if req.Method != http.MethodGet && strings.HasPrefix(req.URL.Path, "/engine/") {
 			r.nodeWrites.Add(1)
 		}
-		fmt.Fprint(w, `{"ContainerID":"box"}`)
+		fmt.Fprint(w, `{"ContainerID":"box","Last":{"10.160.0.4":null,"10.160.0.9":null}}`)
 	}))
 	t.Cleanup(node.Close)
 	r.Control.Tunnels = membertest.Tunnels{"node1id": node.Listener.Addr().String()}

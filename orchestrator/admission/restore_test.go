@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -189,4 +190,40 @@ func TestRestoreForgetsConditions(t *testing.T) {
 			t.Errorf("got %+v, want no conditions", got)
 		}
 	})
+}
+
+func TestRestoreGateway(t *testing.T) {
+	for name, c := range map[string]struct {
+		entry, hostname, addr string
+		alone, moves          bool
+	}{
+		"one of two managers": {"old2", "new", "192.0.2.9", false, false},
+		"the only manager":    {"old2", "new", "192.0.2.9", true, true},
+		"a worker":            {"old3", "new", "192.0.2.9", true, false},
+		"the same name":       {"old3", "OLD3", "192.0.2.9", false, true},
+		"the same address":    {"old3", "new", "192.0.2.3", false, true},
+		"a floating address":  {"192.0.2.50", "old2", "192.0.2.2", true, false},
+	} {
+		s, found := backedUp(t)
+		noError(t, store.Transact(ctx(t), s, s.Local(), func(tx *store.Tx) error {
+			second := *tx.Node("old2")
+			second.ManagerStatus = &swarm.ManagerStatus{}
+			tx.Update(&second)
+			tx.Create(&store.Gateway{Gateway: protocol.Gateway{Entry: c.entry}})
+			if c.alone {
+				tx.Remove(tx.Node(found.NodeID))
+			}
+			return nil
+		}))
+		r, err := Restore(ctx(t), RestoreConfig{
+			Store: s, Description: swarm.NodeDescription{Hostname: c.hostname},
+			Addr: c.addr + ":2377", DataAddr: netip.MustParseAddr(c.addr),
+		})
+		noError(t, err)
+		s.View(func(v *store.View) {
+			if got, want := v.Gateway().Entry, map[bool]string{true: r.NodeID, false: c.entry}[c.moves]; got != want {
+				t.Errorf("%s: the entry is %s, want %s", name, got, want)
+			}
+		})
+	}
 }

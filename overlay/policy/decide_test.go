@@ -38,6 +38,9 @@ func TestDecide(t *testing.T) {
 		{"web", "db", "80", "any", "stack/shop", false, Allowed},
 		{"web", "db", "80", "stack/shop, container/db, outside, node, 0.0.0.0/0", "", false, Refused},
 		{"web", "web", "80", "db", "", false, Refused},
+		{"device", "db", "80", "", "device/web", false, Allowed},
+		{"device", "db", "80", "", "web, device/db, stack/shop, outside, 10.160.0.4", false, Refused},
+		{"web", "db", "80", "", "device/web", false, Refused},
 		{"unknown", "db", "80", "", "web, outside", false, Refused},
 		{"web", "server", "443", "192.0.2.0/24:443", "", false, Allowed},
 		{"web", "server", "443", "a.b.example.com", "", false, Allowed},
@@ -59,6 +62,7 @@ func TestDecide(t *testing.T) {
 		ends := map[string]End{
 			"web":     {Addr: addr("10.0.0.1"), Workload: &Workload{Kind: Service, Name: "web", Stack: "shop"}},
 			"db":      {Addr: addr("198.51.100.2"), Workload: &Workload{Kind: Service, Name: "db"}}, // overlays are never restricted
+			"device":  {Addr: addr("10.160.0.4"), Workload: &Workload{Kind: Device, Name: "web"}},
 			"unknown": {Addr: addr("10.0.0.3")},
 			"node":    {Addr: addr("203.0.113.1"), External: true, Node: true},
 			"server":  {Addr: addr("192.0.2.1"), External: true, Names: []string{"a.b.example.com"}},

@@ -23,6 +23,7 @@ func validRules() map[string]Rule {
 		"stack":                   {Peer: Peer{Kind: Service, Name: "stack"}},
 		"stack/ops":               {Peer: Peer{Kind: Stack, Name: "ops"}},
 		"container/a.1":           {Peer: Peer{Kind: Container, Name: "a.1"}},
+		"device/laptop":           {Peer: Peer{Kind: Device, Name: "laptop"}},
 		"192.0.2.1":               {Peer: rangeOf("192.0.2.1/32")},
 		"192.0.2.0/24:53/udp":     {Peer: rangeOf("192.0.2.0/24"), Ports: Ports{UDP, 53, 53}},
 		"2001:db8::1":             {Peer: rangeOf("2001:db8::1/128")},

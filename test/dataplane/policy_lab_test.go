@@ -47,6 +47,8 @@ type policyLab struct {
 	restricted []netip.Prefix
 	// names are those for which every workload has got an address.
 	names map[netip.Addr][]string
+	// gateway is the router of the device "web", or nil if there is no device.
+	gateway *task
 }
 
 const policyBackends = 2
@@ -140,6 +142,11 @@ func (l *policyLab) stateOf(n *node) policy.State {
 				w.Addresses = append(w.Addresses, policy.Address{VNI: userVNI, Addr: vips[v]})
 			}
 		}
+	}
+	if g := l.gateway; g != nil {
+		at := policy.Address{VNI: userVNI, Addr: behind[0], Task: "device", Local: g.node == n}
+		byID[at.Task] = &policy.Workload{ID: at.Task, Kind: policy.Device, Name: "web", Addresses: []policy.Address{at}}
+		s.Routes = []policy.Route{{VNI: userVNI, Prefix: netip.PrefixFrom(at.Addr, 24).Masked(), Via: g.user}}
 	}
 	for _, id := range slices.Sorted(maps.Keys(byID)) {
 		s.Workloads = append(s.Workloads, byID[id])

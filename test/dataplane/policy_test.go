@@ -178,6 +178,11 @@ func (l *policyLab) randomize(r *rand.Rand) {
 	for _, w := range workloads {
 		world.Peers = append(world.Peers, policy.Peer{Kind: w.Kind, Name: w.Name})
 	}
+	if l.gateway != nil {
+		for _, name := range []string{"web", "web", "web", "db"} {
+			world.Peers = append(world.Peers, policy.Peer{Kind: policy.Device, Name: name})
+		}
+	}
 	for _, w := range workloads {
 		w.Policy = world.Policy()
 	}

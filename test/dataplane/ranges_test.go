@@ -3,6 +3,7 @@ package dataplane
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -55,7 +56,9 @@ func (l *policyLab) testRanges(parent *testing.T) {
 		r.testReach()
 		r.testForgery()
 		r.testPolicy()
-		if i == 1 {
+		if i == 0 {
+			r.testDevice()
+		} else {
 			r.testRemoval()
 		}
 	}
@@ -222,6 +225,38 @@ func (l *rangesLab) testPolicy() {
 		if !slices.ContainsFunc(l.takeEvents(l.router.node), func(e policy.Event) bool { return e.Refused && e.Source.Addr() == behind[0] }) {
 			l.t.Error("no refusal of the site is recorded")
 		}
+	}
+}
+
+// testDevice repeats the random tests with the site as a device. Like a gateway, its router is no workload.
+func (l *rangesLab) testDevice() {
+	if slices.Contains(slices.Concat(l.nodes[0].env, l.nodes[1].env), "DATAPLANE_TEST_DRIVER=bridge") {
+		return // devices need eBPF on all nodes
+	}
+	l.gateway = l.router
+	defer func() { l.gateway = nil }()
+	var trials []trial
+	add := func(ns string, c *task, from, to netip.Addr) {
+		for p, ports := range [][]uint16{policy.ICMP: {0}, policy.TCP: policyPorts[:2], policy.UDP: policyPorts[:2]} {
+			for _, port := range ports {
+				v := c.view(userVNI, policy.Protocol(p), from, netip.AddrPortFrom(to, port), false)
+				trials = append(trials, trial{ns, v.Protocol, v.Destination, []view{v}})
+			}
+		}
+	}
+	add(l.site, l.router, behind[0], vips[0])
+	for _, c := range l.tasks {
+		if c != l.router {
+			add(l.site, l.router, behind[0], c.user)
+			add(c.ns, c, c.user, behind[0])
+		}
+	}
+	for seed := *policySeed; seed < *policySeed+*policySeeds && !l.t.Failed(); seed++ {
+		l.t.Log("seed", seed)
+		r := rand.New(rand.NewPCG(seed, 0))
+		l.randomize(r)
+		l.owners[slices.Index(l.tasks, l.router)] = nil
+		l.tryRandom(r, [][]trial{trials}, 100)
 	}
 }
 

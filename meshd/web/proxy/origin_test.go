@@ -77,6 +77,23 @@ func TestProxiesInFront(t *testing.T) {
 			t.Errorf("%q: %d %s, want %s", request, status, body, want)
 		}
 	}
+
+	state.Devices, state.Services[0].Devices = netip.MustParsePrefix("192.0.2.0/24"), []netip.Addr{netip.MustParseAddr("192.0.2.7")}
+	n.put(state)
+	for from, served := range map[string]bool{
+		"TCP4 198.51.100.7 203.0.113.1": true, "TCP4 192.0.2.7 203.0.113.1": false, "TCP6 ::ffff:192.0.2.7 2001:db8::1": false,
+	} {
+		conn, err := net.Dial("tcp", n.http)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = conn.SetDeadline(time.Now().Add(deadline))
+		fmt.Fprintf(conn, "PROXY %s 1234 80\r\n%s\r\n", from, plain)
+		got, err := bufio.NewReader(conn).ReadString('\n')
+		if conn.Close(); strings.Contains(got, "200") != served {
+			t.Errorf("%s, with a device at 192.0.2.7: got %q, %v, want served = %t", from, got, err, served)
+		}
+	}
 }
 
 // Tasks with protocol=proxy also get the client's address over the PROXY protocol.

@@ -21,9 +21,13 @@ const v4 family = 4
 func TestAgainstDecide(t *testing.T) {
 	r := newRig(t)
 	r.must(Supported())
-	hosts := []byte{gateway, db, cache, stranger, stranger + 1}
+	const laptop = 100 // the next address is in the same range, and belongs to no device
+	hosts := []byte{gateway, db, cache, stranger, stranger + 1, laptop, laptop + 1}
+	device := workload("db", laptop, policy.Policy{})
+	device.ID, device.Kind = "laptop", policy.Device
 	w := policytest.World{Ports: []uint16{1, 80, 255, 256, 1023, 40001, 65535}, Peers: []policy.Peer{
 		{Kind: policy.Service, Name: "web"}, {Kind: policy.Service, Name: "db"}, {Kind: policy.Container, Name: "db"}, {Kind: policy.Stack, Name: "cache"},
+		{Kind: policy.Device, Name: "db"}, {Kind: policy.Device, Name: "web"},
 	}}
 	for _, host := range hosts {
 		w.Addrs = append(w.Addrs, v4.addr(ingress, host), family(6).addr(ingress, host))
@@ -33,6 +37,10 @@ func TestAgainstDecide(t *testing.T) {
 		s := stateOf(w.Policy(), w.Policy())
 		s.Restricted, s.Nodes = w.Restricted(), w.Addrs[2:4]
 		policytest.Pick(w.Rand, s.Workloads...).Stack = "cache"
+		s.Workloads, s.Routes = append(s.Workloads, device), []policy.Route{
+			{VNI: network, Prefix: netip.PrefixFrom(v4.addr(network, laptop), 30), Via: v4.addr(network, laptop+2)},
+			{VNI: network, Prefix: netip.PrefixFrom(v4.addr(network, 64), 26), Via: v4.addr(network, db)},
+		}
 		r.must(r.Set(s, nil))
 		index := policy.NewIndex(s)
 		for i := range 100 {

@@ -13,7 +13,7 @@ import (
 // World is what random rules are about.
 type World struct {
 	Rand *rand.Rand
-	// Peers are services, stacks, containers and DNS names.
+	// Peers are services, stacks, containers, devices and DNS names.
 	Peers []policy.Peer
 	// Addrs are the addresses around which ranges lie.
 	Addrs []netip.Addr
