@@ -124,7 +124,9 @@ func (w *writer) write(rules []rule, s ipvs.State) error {
 			return err
 		}
 		for i, r := range rules {
-			if v.is(r.slots[0].Addr) {
+			if len(r.slots) == 0 && v.is(r.service.VIP) {
+				w.rule(serviceChain(i), refuse())
+			} else if len(r.slots) > 0 && v.is(r.slots[0].Addr) {
 				w.rule(serviceChain(i), t.dnat(i, r))
 			}
 		}

@@ -131,6 +131,14 @@ func (t tables) find(subnets []netip.Prefix) (ports []expr.Any, vips [][]expr.An
 	return ports, append(vips, to(t.vips))
 }
 
+// refuse is the rule of a VIP without a backend, since the node's ICMP errors enter no network: meta l4proto tcp reject with tcp reset.
+func refuse() []expr.Any {
+	return []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: first}, &expr.Cmp{Op: expr.CmpOpEq, Register: first, Data: []byte{unix.IPPROTO_TCP}},
+		&expr.Reject{Type: unix.NFT_REJECT_TCP_RST},
+	}
+}
+
 // loopback is the index of lo.
 const loopback = 1
 

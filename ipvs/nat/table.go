@@ -59,7 +59,7 @@ type rule struct {
 // maxSlots is the maximum number of slots of a service, unless it has more backends.
 const maxSlots = 1024
 
-// rulesOf returns the rules of a state. A service without an available backend has none: the node refuses its connections.
+// rulesOf returns the rules of a state. A published port without an available backend has none: the node refuses its connections.
 func rulesOf(s ipvs.State) []rule {
 	var out []rule
 	for _, svc := range s.Services {
@@ -67,7 +67,7 @@ func rulesOf(s ipvs.State) []rule {
 			continue // not supported, see doc.go
 		}
 		r := rule{service: svc, nodes: addrsOf(s, svc), slots: slots(svc)}
-		if len(r.slots) > 0 && len(r.nodes) > 0 {
+		if (len(r.slots) > 0 || !svc.Published()) && len(r.nodes) > 0 {
 			out = append(out, r)
 		}
 	}
