@@ -20,6 +20,7 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 
 	"github.com/meshd/meshd/internal/proc"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // A TUN device and its sessions end with the process that opened it. So wireguard-go has a process of its own,
@@ -104,7 +105,11 @@ func serve(name, size string) error {
 		return errors.Join(err, t.Close())
 	}
 	logger := &device.Logger{Verbosef: device.DiscardLogf, Errorf: log.New(os.Stderr, "wireguard-go "+name+": ", log.LstdFlags).Printf}
-	dev := device.NewDevice(checksummed{t}, conn.NewDefaultBind(), logger)
+	bind := conn.NewDefaultBind()
+	if name == wellknown.VPNTunnel {
+		bind = &serverBind{Bind: bind}
+	}
+	dev := device.NewDevice(checksummed{t}, bind, logger)
 	defer dev.Close()
 	listener, err := ipc.UAPIListen(name, socket)
 	if err != nil {
