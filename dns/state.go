@@ -43,6 +43,8 @@ type Client struct {
 	// Isolated answers names that are in no zone with SERVFAIL. No upstream is queried, because a
 	// query could carry data out of the network. Decline takes precedence.
 	Isolated bool
+	// Private is a suffix such as ".internal". Names with it that are in no zone do not exist.
+	Private string `json:",omitempty"`
 }
 
 // Zone maps names to addresses on one network.

@@ -34,6 +34,7 @@ type client struct {
 	options   UpstreamOptions
 	decline   bool
 	isolated  bool
+	private   string // see Client.Private
 }
 
 type zone struct {
@@ -75,7 +76,7 @@ func compileFrom(previous *tables, s State, ttl time.Duration) *tables {
 	}
 	for addr, c := range s.Clients {
 		out := &client{names: make(map[string]*records, len(c.Names)), upstreams: s.Upstreams, options: s.UpstreamOptions, decline: c.Decline, isolated: c.Isolated}
-		if len(c.Upstreams) > 0 {
+		if out.private = c.Private; len(c.Upstreams) > 0 {
 			out.upstreams, out.options = c.Upstreams, UpstreamOptions{}
 		}
 		for name, addrs := range c.Names {

@@ -83,7 +83,8 @@ func addGateway(d devices, out *Output) {
 }
 
 func (g gateway) addClient(d protocol.Device, scopes []scope, sites []string) {
-	filtered, resolved := vpnfilter.Client{Addr: d.Addr, Inbound: d.Inbound, Web: len(sites) > 0}, dns.Client{Zones: sites}
+	filtered := vpnfilter.Client{Addr: d.Addr, Inbound: d.Inbound, Web: len(sites) > 0}
+	resolved := dns.Client{Zones: sites, Private: report.DeviceDomain}
 	for _, s := range scopes {
 		filtered.Scopes, resolved.Zones = append(filtered.Scopes, g.numbers[s]), append(resolved.Zones, s.zone())
 	}
