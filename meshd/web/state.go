@@ -64,6 +64,8 @@ type Service struct {
 	FullName bool     `json:",omitempty"`
 	// Held is set while tasks are stopped for an operation on their volumes. Requests then wait longer for one.
 	Held bool `json:",omitempty"`
+	// NoPrimary says that the service leads only to its primary, and has none. Requests do not wait then.
+	NoPrimary bool `json:",omitempty"`
 	Sleep
 	// Addresses holds the addresses of this node that each value of a label mesh.http.publish selects.
 	Addresses map[string][]netip.Addr `json:",omitempty"`

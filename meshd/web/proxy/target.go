@@ -30,6 +30,7 @@ type target struct {
 	emptySince time.Time
 	held       bool    // see web.Service
 	callee     *callee // nil for a route
+	noPrimary  bool
 	sleep      web.Sleep
 
 	addresses []netip.Addr      // of this node, which Publish selects

@@ -81,7 +81,7 @@ func (v *view) target(of route.Target, before *view) *target {
 	}
 	t := &target{Route: of.Route, key: key, stats: earlier.stats, addresses: of.Service.Addresses[of.Route.Publish], held: of.Service.Held}
 	t.service.ID, t.service.Name = of.Service.ID, of.Service.Name
-	t.sleep, t.gauge = of.Service.Sleep, v.gauges[of.Service.ID]
+	t.sleep, t.gauge, t.noPrimary = of.Service.Sleep, v.gauges[of.Service.ID], of.Service.NoPrimary
 	if t.tunnel = v.state.Devices; t.Publish == "" || publish.ToDevices(t.Publish) {
 		t.devices = of.Service.Devices
 	}

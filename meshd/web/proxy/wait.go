@@ -41,6 +41,9 @@ func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 	if t.health != nil && t.sleep.Wait > 0 && len(t.backends) > 0 { // see awaitsHealth
 		pause = min(pause, retryPause/4)
 	}
+	if t.noPrimary {
+		return false
+	}
 	limit := waitTime
 	if t.held && !x.login {
 		since, limit = x.start, holdTime
