@@ -25,7 +25,8 @@ func (w write) service(e store.Event) error {
 	next, _ := e.New.(*store.Service)
 	role, s := access.Deployer, cmp.Or(old, next)
 	operated := e.Action == store.Update && sameCode(old.Spec, next.Spec)
-	if operated || e.Action == store.Update && old.PreviousSpec != nil && sameCode(untranslated(*old.PreviousSpec), untranslated(next.Spec)) {
+	mayRollBack := w.user.Role != access.Deployer && e.Action == store.Update && old.PreviousSpec != nil // a deployer needs no comparison
+	if operated || mayRollBack && sameCode(untranslated(*old.PreviousSpec), untranslated(next.Spec)) {
 		role = access.Operator
 	}
 	if err := w.labeled(e, role, s.Spec.Name); err != nil || next == nil {
