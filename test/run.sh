@@ -26,7 +26,7 @@ step_e2e() { tests -parallel 3 ./test/e2e/...; }
 step_dashboard() { tests ./test/dashboard; }
 # the quick guides of the manual, or those in PAGES
 step_guides() {
-	test/docs/lab.sh ${PAGES:-compose compose-commands source stacks volumes databases volume-backups jobs order http http-access traefik publishing multicast policy data-path api access backups upgrades lab}
+	test/docs/lab.sh ${PAGES:-compose compose-commands source stacks volumes databases volume-backups jobs order http http-access traefik publishing multicast policy data-path api access backups upgrades devices lab}
 }
 # the package on Debian machines, in a short form of the tutorial
 step_install() { test/hosts/tutorial.sh; }

@@ -48,7 +48,7 @@ func deviceCommand(dockerCLI command.Cli) *cobra.Command {
 		},
 	})
 	for _, cmd := range root.Commands() {
-		cmd.ValidArgsFunction = cobra.NoFileCompletions
+		cmd.ValidArgsFunction, cmd.DisableFlagsInUseLine = cobra.NoFileCompletions, true
 	}
 	return root
 }
@@ -70,19 +70,21 @@ func deviceAdd(dockerCLI command.Cli) *cobra.Command {
 		Example: "  meshctl device add laptop --stack shop --endpoint cluster.example.com > shop.conf\n  sudo wg-quick up ./shop.conf",
 	}
 	f := cmd.Flags()
-	f.StringArrayVar(&req.Stacks, "stack", nil, "`Stack` whose services it reaches")
+	f.StringArrayVar(&req.Stacks, "stack", nil, "A `stack` whose services it reaches")
 	f.StringArrayVar(&req.Networks, "network", nil, "Overlay `network` on which it reaches everything")
 	f.BoolVar(&req.Inbound, "inbound", false, "Let those services call it as NAME.device")
 	f.StringVar(&req.Endpoint, "endpoint", "", "`HOST[:PORT]` at which it reaches the cluster (default: that of the first device)")
-	f.StringVar(&req.Entry, "entry", "", "`Node` or floating address that the endpoint leads to, if there is NAT between them")
+	f.StringVar(&req.Entry, "entry", "", "The `node` or floating address that the endpoint leads to, if there is NAT between them")
 	f.TextVar(&req.Range, "range", netip.Prefix{}, "The /18 `range` that all devices route to the cluster (default: a random one)")
 	f.StringVar(&req.PublicKey, "public-key", "", "Use this `key`, and leave the private one out of the file")
 	asCode := f.Bool("qr", false, "Print the file as a QR code for a phone")
-	cmd.MarkFlagsMutuallyExclusive("qr", "public-key")
 	expiresFlag(cmd, &req.RenewDevice)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if req.Name = args[0]; f.Changed("public-key") && req.PublicKey == "" {
 			return errors.New("--public-key is empty")
+		}
+		if *asCode && req.PublicKey != "" {
+			return errors.New("a QR code needs the private key, so --qr cannot be used with --public-key")
 		}
 		return devices.Add(cmd.Context(), dockerCLI, req, *asCode)
 	}

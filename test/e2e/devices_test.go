@@ -126,6 +126,29 @@ func TestDevices(t *testing.T) {
 	ann.gets("bank-web", call+"bank_web.shared.mesh.internal:8080")
 }
 
+// TestKernelsWireGuard has the kernel's WireGuard at both ends. It is short, since it runs with an emulated processor.
+func TestKernelsWireGuard(t *testing.T) {
+	requireMachine(t)
+	if exec.Command("unshare", "--net", "ip", "link", "add", "type", "wireguard").Run() != nil {
+		t.Skip("SKIPPED: make test-long STEP=kernels runs this test on a kernel with WireGuard")
+	}
+	c := up(t, labname.Of("e2ewg"), "--nodes", "1")
+	for _, image := range []string{"sample", "apps/databases"} {
+		c.must("meshctl", "lab", "load", "--name", c.name, "../../build/"+image+".tar")
+	}
+	c.typed("docker network create -d overlay net", `docker service create -d --no-resolve-image --name db --network net -u postgres \
+		-e PGDATA=/tmp/db --entrypoint sh apps/databases -ec 'initdb -N; echo host all all all trust >/tmp/db/pg_hba.conf; postgres -h "*"'`)
+	c.service("web", 1, "--network=net", "-l", "mesh.http.host=shop.test", "-l", "mesh.http.tls=off", "-l", "mesh.http.publish=devices")
+	l := c.laptop(1)
+	l.join("meshctl device add ann --network net --endpoint " + c.address("node1"))
+	l.gets("mesh", "ip link show type wireguard")
+	c.script("node1", "! ls /run/wireguard/mesh-vpn*") // the socket of wireguard-go
+	l.gets(l.setting("Address"), "psql -h db.net.mesh.internal -U postgres -c 'SELECT inet_client_addr()'")
+	l.gets(l.setting("Address"), "HOME=/run chromium --headless --no-sandbox --no-proxy-server --disable-gpu --dump-dom http://shop.test")
+	c.exits(0, "device rm ann", "in force")
+	c.refused(l.sh(call+l.setting("DNS")), "deadline")
+}
+
 func deployDevices(stack string) string {
 	return "STACK=" + stack + " meshctl stack deploy --detach --resolve-image never -c testdata/devices.yml " + stack
 }
@@ -145,7 +168,7 @@ func reachesNothingElse(ann, other laptop) {
 			c.t.Errorf("%s is not refused: %v", target, r)
 		}
 	}
-	c.refused(ann.sh("sample lookup web.bank.mesh.internal"), "")
+	c.refused(ann.sh("sample lookup web.bank.mesh.internal"), "no such host")
 	c.refused(ann.sh("curl -fsS -H 'Host: bank.test' "+node), "404")
 	c.refused(c.outside("curl", "-fsS", "-H", "Host: shop.test", c.address("node1")), "404")
 	c.refused(c.on("node2", "curl", "-fsS", "-H", "Host: shop.test", node), "404")
@@ -175,7 +198,7 @@ func fileKeepsWorking(ann laptop) {
 	c.running("node1", "shop_db", 0)
 	c.typed("meshctl service update -d --label-rm mesh.idle shop_db")
 
-	floating := strings.TrimRight(c.address("node2"), "0123456789") + "200"
+	floating := strings.TrimRight(c.address("node2"), "0123456789") + "100"
 	c.typed("meshctl address create --constraint node.role==worker "+floating, "meshctl device entry "+floating)
 	c.must(ann.command("wg set mesh peer " + ann.setting("PublicKey") + " endpoint " + floating + ":51830")...)
 	works()

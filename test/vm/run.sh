@@ -53,6 +53,6 @@ done
 
 if [ "$target" = long ]; then
 	compile ./test/e2e
-	under 6.12 2 "./test/e2e -run=TestKernelsBalancer" || failed=1 # with one processor of a busy host, its nodes miss their heartbeats
+	under 6.12 2 "./test/e2e -run=TestKernels"{Balancer,WireGuard} || failed=1 # with one processor of a busy host, its nodes miss their heartbeats
 fi
 exit $failed

@@ -50,8 +50,8 @@ func Add(ctx context.Context, dockerCLI command.Cli, req report.AddDevice, asCod
 	for _, w := range d.Warnings {
 		fmt.Fprintln(dockerCLI.Err(), "Warning:", w)
 	}
-	fmt.Fprintf(dockerCLI.Err(), "Device %s reaches SERVICE.%s%s until %s.\n", d.Name, cmp.Or(slices.Concat(d.Stacks, d.Networks)...),
-		report.DeviceDomain, d.Expires.Local().Format(time.DateTime))
+	fmt.Fprintf(dockerCLI.Err(), "Device %s reaches SERVICE.%s%s until %s. Turn its tunnel off then, since all its DNS queries use it.\n",
+		d.Name, cmp.Or(slices.Concat(d.Stacks, d.Networks)...), report.DeviceDomain, d.Expires.Local().Format(time.DateTime))
 	return nil
 }
 

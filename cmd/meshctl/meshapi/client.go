@@ -141,7 +141,7 @@ func Refusal(resp *http.Response) error {
 
 // Explain replaces the error for a route that the daemon does not have.
 func Explain(err error) error {
-	if err.Error() == "page not found" {
+	if err != nil && err.Error() == "page not found" {
 		return errors.New("this needs a newer meshd on the managers")
 	}
 	return err

@@ -123,6 +123,12 @@ func (a terminalAPI) TaskList(ctx context.Context, o client.TaskListOptions) (cl
 		}
 		if role := t.Labels[label.Role]; a.cli.listsTasks && role != "" {
 			r.Items[i].Status.State += swarm.TaskState(" (" + role + ")")
+			leads := func(o swarm.Task) bool {
+				return o.ServiceID == t.ServiceID && o.Labels[label.Role] != role && o.Labels[label.Role] != ""
+			}
+			if why := t.Labels[label.RoleCheck]; why != "" && !slices.ContainsFunc(r.Items, leads) {
+				r.Items[i].Status.Err = label.Primary + ": " + why
+			}
 		}
 	}
 	return escapeResponse(a, r, err)

@@ -76,7 +76,7 @@ func (a *addition) parse(ctx context.Context) (err error) {
 	case !validName.MatchString(a.Name):
 		return fault.Invalid("invalid name %.80q: use up to 63 lower-case letters, digits and inner hyphens", a.Name)
 	case count == 0 || count > limits.DeviceScopes:
-		return fault.Invalid("say what the device may reach, with 1 to %d times --stack or --network", limits.DeviceScopes)
+		return fault.Invalid("say what the device may reach: pass --stack or --network, at most %d times", limits.DeviceScopes)
 	}
 	if a.device.PublicKey, err = parseKey(a.PublicKey); err != nil {
 		return fault.Invalid("invalid public key: it is the 44 characters that \"wg pubkey\" prints")
@@ -150,7 +150,7 @@ func (a *addition) checkScopes(v *store.View) error {
 		if n := v.NetworkByName(name); n == nil || n.Spec.Name != name {
 			return fault.NotFound("network", name)
 		} else if n.Spec.Ingress || n.NodeLocal() || !n.IPv4Enabled() {
-			return fault.Invalid("devices reach overlay networks with IPv4, other than ingress, and %s is none", name)
+			return fault.Invalid("devices cannot reach %s: name an overlay network of your own that has IPv4", name)
 		}
 	}
 	for _, name := range a.Stacks {
@@ -190,7 +190,7 @@ func (a *addition) allocate(others []*store.Device, g *store.Gateway) error {
 	for _, d := range others {
 		switch taken[d.Addr] = true; {
 		case d.Name == a.Name:
-			return fault.New(http.StatusConflict, `device %s exists: choose another name, or run "meshctl device rm %[1]s" first`, a.Name)
+			return fault.New(http.StatusConflict, `device %s exists: for a new file, run "meshctl device rm %[1]s" first`, a.Name)
 		case bytes.Equal(d.PublicKey, a.device.PublicKey):
 			return fault.New(http.StatusConflict, "another device has this public key")
 		case d.User == a.user.Name:

@@ -119,8 +119,10 @@ func (a *addition) gateway(tx *store.Tx) (g store.Gateway, err error) {
 	case len(known) > 1:
 		return g, fault.Invalid("%s leads to several nodes, and devices enter at one: name that one, or a floating address", a.endpoint.host)
 	case len(known) == 1 && known[0] != g.Entry:
-		return g, fault.Invalid(`%s is %s, but all devices enter at %s; "meshctl device entry" changes that`, a.endpoint.host,
+		return g, fault.Invalid(`the endpoint %s leads to %s, but all devices enter at %s; "meshctl device entry" changes that`, a.endpoint.host,
 			nameOf(tx.View, known[0]), at)
+	case len(a.endpoint.addrs) == 0 && a.endpoint.host != "":
+		a.warn("the manager cannot resolve %s, which must lead to %s; after a typo, remove the device and add it again", a.endpoint.host, at)
 	case len(known) == 0 && a.endpoint.host != "":
 		a.warn(`no node is known to have %s, so make sure that it leads to %s, or name the right one with "meshctl device entry"`,
 			a.endpoint.host, at)
@@ -179,7 +181,7 @@ func moveEntry(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	}
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) (err error) {
 		if tx.Gateway() == nil {
-			return fault.Invalid("there are no devices; the first one takes --entry")
+			return fault.Invalid("there are no devices yet, so there is no entry to change")
 		}
 		current = slices.DeleteFunc(tx.Devices(), func(d *store.Device) bool { return time.Until(d.Expires) < admitTime })
 		g := *tx.Gateway()

@@ -83,7 +83,8 @@ func (u *updater) withoutPrimaryFor(limit time.Duration, d *decision) bool {
 // hasNewCheck reports whether the last change has given the service another check. That is an update, since it can fail.
 func (u *updater) hasNewCheck() bool {
 	s := u.service
-	return primary.Used(s) && s.PreviousSpec != nil && s.PreviousSpec.Labels[label.Primary] != s.Spec.Labels[label.Primary]
+	return primary.Used(s) && s.UpdateStatus == nil && s.PreviousSpec != nil &&
+		s.PreviousSpec.Labels[label.Primary] != s.Spec.Labels[label.Primary]
 }
 
 // awaitsPrimary reports whether an update cannot complete because no task passes the present check. It fails one for which that lasts.
