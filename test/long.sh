@@ -51,7 +51,12 @@ step_simulations() {
 # databases through 200 faults, transfers through power cuts, and 60 mistakes of an operator
 step_drills() {
 	test/setup.sh disks
-	tests ./test/apps -v -skip 'Blackout|Machines|Troubles|Results' -apps.faults=200 -apps.every-cut -apps.steps=60
+	tests ./test/apps -v -skip 'Blackout|Machines|Troubles|Results|Primary' -apps.faults=200 -apps.every-cut -apps.steps=60
+}
+# the name of a database follows its primary through 50 faults of PostgreSQL and 10 of Redis
+step_primary() {
+	need build/apps/patroni.tar
+	tests ./test/apps -v -parallel 1 -run Primary
 }
 # a database keeps one writer and its data while machines are cloned, rolled back and renumbered 100 times
 step_machines() { tests ./test/apps -v -parallel 2 -run Machines; }

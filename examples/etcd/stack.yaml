@@ -3,7 +3,7 @@ version: "3.8"
 
 services:
   member:
-    image: ${ETCD_IMAGE:?must name an image of etcd}
+    image: ${ETCD_IMAGE:-etcd}
     command: [etcd]
     init: true # process 1 would ignore a stop signal that arrives while it starts
     hostname: "etcd-{{.Task.Slot}}"

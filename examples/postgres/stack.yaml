@@ -1,39 +1,55 @@
-# PostgreSQL with a streaming replica. Clients on the network "postgres" write to "primary", and may read from "replica".
-version: "3.8"
-
-x-server: &server
-  image: ${POSTGRES_IMAGE:-postgres:18}
-  user: postgres
-  init: true # process 1 would ignore a stop signal that arrives while it starts
-  networks: [postgres]
-  secrets: [password]
-  configs: [{source: start, target: /start.sh}]
-  healthcheck:
-    test: [CMD, pg_isready, --quiet, --host, 127.0.0.1]
-    interval: 30s
-    timeout: 10s
-    start_period: 10m # for recovery after a crash, and for the replica's first copy
-  stop_signal: SIGINT # SIGTERM would wait for all clients to disconnect
-  stop_grace_period: 2m
-  deploy:
-    restart_policy: {delay: 1s}
+# Three PostgreSQL servers, of which Patroni elects one as the primary. Clients on the stack's default network connect to "db".
+x-image: &image
+  build: .
+  image: ${PATRONI_IMAGE:-patroni}
 
 services:
-  primary:
-    <<: *server
-    command: [sh, /start.sh]
-    volumes: ["primary:/var/lib/postgresql"]
-  replica:
-    <<: *server
-    command: [sh, /start.sh, primary]
-    volumes: ["replica:/var/lib/postgresql"]
+  db:
+    <<: *image
+    command: [sh, /member.sh, start]
+    user: postgres
+    init: true # process 1 would ignore a stop signal that arrives while it starts
+    hostname: "db-{{.Task.Slot}}"
+    environment:
+      PATRONI_NAME: "db-{{.Task.Slot}}"
+      PATRONI_POSTGRESQL_CONNECT_ADDRESS: "db-{{.Task.Slot}}:5432"
+      PATRONI_RESTAPI_CONNECT_ADDRESS: "db-{{.Task.Slot}}:8008"
+      PATRONICTL_CONFIG_FILE: /patroni.yaml
+    networks: [default, etcd]
+    volumes: ["data:/var/lib/postgresql"]
+    secrets: [password]
+    configs:
+      - {source: member, target: /member.sh}
+      - {source: patroni, target: /patroni.yaml}
+    healthcheck:
+      test: [CMD, sh, /member.sh, health]
+      interval: 30s
+      timeout: 10s
+      start_period: 24h # for a replica's first copy, and while it waits for a primary
+    stop_grace_period: 2m
+    deploy:
+      replicas: 3
+      labels:
+        mesh.volume.move: "false" # a drain stops the member, instead of waiting for a spare node
+        mesh.primary: http://:8008/primary
+        mesh.stable-ip: "true" # a replica would try a former address of its primary for two minutes
+      placement: {max_replicas_per_node: 1}
+      restart_policy: {delay: 1s}
+
+  etcd:
+    <<: *image
+    extends: {file: ../etcd/stack.yaml, service: member}
+    deploy:
+      labels:
+        mesh.volume.move: "false"
+        mesh.stable-ip: "true" # Patroni caches these addresses for ten minutes
 
 volumes:
-  primary:
-  replica:
+  data: {name: "{{.Service.Name}}-{{.Task.Slot}}"}
 networks:
-  postgres: {external: true}
+  etcd:
 secrets:
-  password: {external: true, name: postgres-password}
+  password: {environment: POSTGRES_PASSWORD}
 configs:
-  start: {file: ./start.sh}
+  member: {file: ./member.sh}
+  patroni: {file: ./patroni.yaml}

@@ -1,5 +1,6 @@
-// Package apps runs drills with real databases: the stacks examples/postgres, examples/redis and examples/etcd on a lab of three managers. A client on each
-// node writes to all three and records the acknowledged keys, while faults follow each other in an order that a seed determines.
+// Package apps runs drills with real databases: the stacks testdata/postgres, testdata/redis and examples/etcd on a lab of three managers.
+// A client on each node writes to all three and records the acknowledged keys, while faults follow each other in an
+// order that a seed determines.
 //
 // The faults come in rounds, with each kind once. The next fault begins as soon as PostgreSQL and etcd accept writes again, so it often hits a cluster that is
 // still recovering. After each round the drills check that:
@@ -9,6 +10,10 @@
 //     a key counts only if WAIT reports that both replicas have it. A failover may lose other keys on any platform.
 //   - No two containers used a volume at the same time, and no task started on an empty volume after the first. The image's entrypoint, witness.sh,
 //     records both without relying on meshd.
+//
+// TestPrimaryOfPostgres and TestPrimaryOfRedis run examples/postgres and examples/redis. On each node, a loop of psql or redis-cli writes
+// to the name db. Drains, and most power cuts and partitions, last until the clients on both other nodes write again. Some hit a node that
+// has both the primary and the leader. After each fault, all clients must write, and all members must have every acknowledged key.
 //
 // TestTransfers moves, drains and restores the volume of a single PostgreSQL, and cuts the power of the source, the target or the leader in the middle. The
 // database must keep every acknowledged key. After a restore, those that are newer than the backup must be in the copy that was set aside. At the end, all

@@ -48,7 +48,7 @@ type node struct {
 	meshd, engine *client.Client
 }
 
-// newDrill starts a lab of three managers for the stacks in examples.
+// newDrill starts a lab of three managers for the stacks in stackDirs.
 func newDrill(t *testing.T, services ...service) *drill {
 	d := &drill{t: t, services: services, ledgers: t.TempDir(), emptyStarts: map[string]string{}}
 	d.start(lab.Options{}, "apps/databases.tar", "apps/client.tar", "sample.tar")
@@ -142,7 +142,9 @@ func (d *drill) try(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(d.t.Context(), patience)
 	defer cancel()
 	program := cmp.Or(os.Getenv("MESHCTL"), root+"/bin/meshctl")
-	out, err := exec.CommandContext(ctx, program, append([]string{"--host", "unix://" + d.nodes[nodes[0]].Socket}, args...)...).CombinedOutput()
+	cmd := exec.CommandContext(ctx, program, append([]string{"--host", "unix://" + d.nodes[nodes[0]].Socket}, args...)...)
+	cmd.Env = append(os.Environ(), stackVariables...)
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("meshctl %s: %w:\n%s", strings.Join(args, " "), err, out)
 	}
@@ -152,8 +154,7 @@ func (d *drill) try(args ...string) (string, error) {
 // docker runs the official client against a socket and returns its output.
 func docker(ctx context.Context, socket string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "docker", args...)
-	cmd.Env = append(os.Environ(), "DOCKER_HOST=unix://"+socket,
-		"POSTGRES_IMAGE="+databasesImage, "REDIS_IMAGE="+databasesImage, "ETCD_IMAGE="+databasesImage)
+	cmd.Env = append(append(os.Environ(), stackVariables...), "DOCKER_HOST=unix://"+socket)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

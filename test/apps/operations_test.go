@@ -79,7 +79,7 @@ func (d *transfers) newestOperation(ctx context.Context, manager string) (op rep
 	return op, err
 }
 
-func (d *transfers) leader() (name string) {
+func (d *drill) leader() (name string) {
 	d.require("there is a leader", func(ctx context.Context) error {
 		list, err := d.nodes[nodes[0]].meshd.NodeList(ctx, client.NodeListOptions{})
 		if err != nil {

@@ -10,10 +10,23 @@ import (
 	"strings"
 )
 
-const databasesImage = "apps/databases"
+const (
+	databasesImage  = "apps/databases"
+	patroniImage    = "localhost/apps/patroni"
+	patroniPassword = "sesame"
+)
 
-// stacks are the directories in examples. Each stack has a network and a ledger with its name. The scheduler spreads the Redis servers only as long as all
-// nodes have the same number of tasks, so they come first.
+// stackVariables are the variables of the stack files.
+var stackVariables = []string{
+	"POSTGRES_IMAGE=" + databasesImage, "REDIS_IMAGE=" + databasesImage, "ETCD_IMAGE=" + databasesImage,
+	"PATRONI_IMAGE=" + patroniImage, "POSTGRES_PASSWORD=" + patroniPassword,
+}
+
+// stackDirs has the directory of each stack.
+var stackDirs = map[string]string{"redis": "testdata/redis", "etcd": root + "/examples/etcd", "postgres": "testdata/postgres"}
+
+// stacks are deployed in this order. Each has a network and a ledger with its name. The scheduler spreads the Redis servers only as
+// long as all nodes have the same number of tasks, so they come first.
 var stacks = []string{"redis", "etcd", "postgres"}
 
 type service struct {
@@ -52,7 +65,7 @@ func (d *drill) stacks() []string {
 	})
 }
 
-// install deploys the stacks as their READMEs say, with further stack files, and starts the clients and an unrelated service.
+// install deploys the stacks, with further stack files, and starts the clients and an unrelated service.
 func (d *drill) install(overrides ...string) {
 	password := filepath.Join(d.t.TempDir(), "password")
 	d.must(os.WriteFile(password, []byte(rand.Text()), 0o600))
@@ -70,7 +83,7 @@ func (d *drill) install(overrides ...string) {
 }
 
 func (d *drill) deploy(stack string, overrides ...string) {
-	files := append([]string{filepath.Join(root, "examples", stack, "stack.yaml")}, overrides...)
+	files := append([]string{filepath.Join(stackDirs[stack], "stack.yaml")}, overrides...)
 	d.operate("stack", "deploy", "--resolve-image", "never", "--compose-file", strings.Join(files, ","), stack)
 }
 

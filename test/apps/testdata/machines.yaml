@@ -1,4 +1,4 @@
-# Changes examples/postgres, so that the primary's volume is the only copy of the data.
+# Changes postgres/stack.yaml, so that the primary's volume is the only copy of the data.
 version: "3.8"
 
 services:
