@@ -51,6 +51,10 @@ bench-deploy: setup build engine build/registry/usr/bin/docker-registry ## from 
 bench-sleep: setup build engine guestbook-images ## waking against docker start, scaling, and the cost of sleep
 	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) -figures "$(FIGURES)" sleep
 
+.PHONY: bench-primary
+bench-primary: setup build engine build/apps/patroni.tar ## following the primary of a database, against HAProxy
+	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) primary
+
 .PHONY: bench-logs
 bench-logs: setup ## a search of kept logs, against zstd and grep
 	@test/setup.sh zstd

@@ -21,6 +21,8 @@
 //	                device between the same nodes
 //	bench failover  power cuts of the leader and of workers, until others have
 //	                taken over
+//	bench primary   from the promotion of a database to the first write, against
+//	                HAProxy; and pgbench through its name, against its address
 //	bench scale     the managers' memory and processor time in test/scale, against
 //	                the base; further arguments go to that program
 //	bench sleep     a wake against docker start, a step in load, and the cost of
@@ -118,11 +120,13 @@ func run(ctx context.Context) error {
 		"turnover": {*nodes, 1, func(ctx context.Context, l *lab.Lab) error {
 			return benchTurnover(ctx, l, turnoverOptions{options, *updates, *scaleDowns, *traefik})
 		}},
+		"primary": {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchPrimary(ctx, l, options) }},
 		"sleep":   {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchSleep(ctx, l, options, *figures) }},
 		"volumes": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
 	}[flag.Arg(0)]
 	if !ok {
-		return errors.New("name a benchmark: address, steady, create, deploy, net, policy, encryption, failover, scale, sleep, swarm, turnover or volumes")
+		return errors.New("name a benchmark: address, steady, create, deploy, net, policy, encryption, failover, " +
+			"primary, scale, sleep, swarm, turnover or volumes")
 	}
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
