@@ -53,7 +53,7 @@ func (r *Resetter) Follow(ctx context.Context, now []plan.Primary, containers []
 	}
 	r.Go(func() {
 		for i := 0; i < rounds && (i == 0 || tick.Sleep(ctx, pause)); i++ {
-			if err := cmp.Or(r.inside(former, containers), r.outside(former)); err != nil {
+			if err := cmp.Or(r.inside(former, containers, i == 0), r.outside(former)); err != nil {
 				r.Logger.Warn("cannot reset all idle connections to a former primary", "error", err)
 			}
 		}
@@ -61,23 +61,27 @@ func (r *Resetter) Follow(ctx context.Context, now []plan.Primary, containers []
 }
 
 // inside handles the clients of virtual IPs, and the server.
-func (r *Resetter) inside(former []plan.Primary, containers []ipvs.Client) (err error) {
+func (r *Resetter) inside(former []plan.Primary, containers []ipvs.Client, first bool) (err error) {
 	for _, p := range former {
 		for _, c := range containers {
 			for _, a := range c.Addrs {
 				if a.VNI == p.VNI && a.Addr != p.Addr {
-					err = cmp.Or(err, r.inContainer(a.Addr, p))
+					err = cmp.Or(err, r.inContainer(a.Addr, p, first))
 				}
 			}
 		}
-		err = cmp.Or(err, r.inContainer(p.Addr, p))
+		err = cmp.Or(err, r.inContainer(p.Addr, p, first))
 	}
 	return err
 }
 
-func (r *Resetter) inContainer(own netip.Addr, p plan.Primary) error {
-	return r.visit(ipvs.ClientAddr{VNI: p.VNI, Addr: own}, func(_ *sockdiag.Conn, s sockdiag.Socket) bool {
-		if to := s.Remote.Addr(); to == p.Addr || to == p.VIP {
+func (r *Resetter) inContainer(own netip.Addr, p plan.Primary, first bool) error {
+	return r.visit(ipvs.ClientAddr{VNI: p.VNI, Addr: own}, func(c *sockdiag.Conn, s sockdiag.Socket) bool {
+		switch to := s.Remote.Addr(); {
+		case to != p.Addr && to != p.VIP:
+		case s.Connecting && first: // it has chosen a task that does not respond, and would try that one for two minutes
+			_ = c.Destroy(s) // not every kernel can
+		case !s.Connecting:
 			_ = sockdiag.Tickle(s.Remote, s.Local) // like a loss on the way
 		}
 		return own == p.Addr
