@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math/rand/v2"
 	"net/netip"
@@ -69,6 +70,9 @@ func (t *tables) answerLocal(q *query, out []byte, c *client, tcp bool) ([]byte,
 	}
 	if r := c.find(q.name); r != nil {
 		return t.answerName(q, out, r, tcp), true
+	}
+	if c.private != "" && bytes.HasSuffix(q.name, []byte(c.private)) {
+		return t.answerNXDOMAIN(q, out), true
 	}
 	addr, ok := reverseAddr(q.name)
 	if !ok {

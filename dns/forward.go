@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -97,8 +96,6 @@ func (f *forwarder) ask(ctx context.Context, asked *mdns.Msg, clientIP netip.Add
 	case toNext:
 		answer, err := f.askNext(ctx, asked, clientIP)
 		return answer, false, err
-	case c.private != "" && strings.HasSuffix(lowerString(asked.Question[0].Name), c.private+"."):
-		return new(mdns.Msg).SetRcode(asked, mdns.RcodeNameError), false, nil
 	case c.isolated:
 		return nil, false, errIsolated
 	}

@@ -146,6 +146,7 @@ func TestRollbackListsAllGrants(t *testing.T) {
 }
 
 func TestExamplesNeedOnlyHostsAndPorts(t *testing.T) {
+	t.Setenv("POSTGRES_PASSWORD", "x")
 	examples, _ := filepath.Abs("../../examples")
 	s := upgradedShop(t)
 	t.Setenv("ETCD_IMAGE", "etcd")

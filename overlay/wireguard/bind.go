@@ -60,6 +60,7 @@ func receiver(c *net.UDPConn) conn.ReceiveFunc {
 	for i := range all {
 		all[i].OOB = make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))
 	}
+	last := &caller{} // garbage is costly beside the goroutines of a thousand peers
 	return func(packets [][]byte, sizes []int, from []conn.Endpoint) (int, error) {
 		for i := range packets {
 			all[i].Buffers = packets[i : i+1]
@@ -67,7 +68,10 @@ func receiver(c *net.UDPConn) conn.ReceiveFunc {
 		n, err := batches.ReadBatch(all[:len(packets)], 0)
 		for i, m := range all[:max(n, 0)] {
 			peer, _ := m.Addr.(*net.UDPAddr)
-			sizes[i], from[i] = m.N, &caller{conn.StdNetEndpoint{AddrPort: peer.AddrPort()}, slices.Clone(m.OOB[:m.NN])}
+			if last.AddrPort != peer.AddrPort() || !slices.Equal(last.called, m.OOB[:m.NN]) {
+				last = &caller{conn.StdNetEndpoint{AddrPort: peer.AddrPort()}, slices.Clone(m.OOB[:m.NN])}
+			}
+			sizes[i], from[i] = m.N, last
 		}
 		return n, err
 	}

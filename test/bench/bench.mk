@@ -55,6 +55,11 @@ bench-sleep: setup build engine guestbook-images ## waking against docker start,
 bench-primary: setup build engine build/apps/patroni.tar ## following the primary of a database, against HAProxy
 	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) primary
 
+.PHONY: bench-devices
+bench-devices: setup build engine build/wireguard/usr/bin/wg-quick ## the tunnel of a device, against plain WireGuard
+	go build -o build/bench/wireguard golang.zx2c4.com/wireguard
+	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) devices
+
 .PHONY: bench-logs
 bench-logs: setup ## a search of kept logs, against zstd and grep
 	@test/setup.sh zstd

@@ -19,6 +19,7 @@
 //	                one stream and eight, round trips and new connections on an
 //	                encrypted network, against a clear one and a bare WireGuard
 //	                device between the same nodes
+//	bench devices   a laptop's tunnel to a task, against plain WireGuard to its node
 //	bench failover  power cuts of the leader and of workers, until others have
 //	                taken over
 //	bench primary   from the promotion of a database to the first write, against
@@ -120,12 +121,13 @@ func run(ctx context.Context) error {
 		"turnover": {*nodes, 1, func(ctx context.Context, l *lab.Lab) error {
 			return benchTurnover(ctx, l, turnoverOptions{options, *updates, *scaleDowns, *traefik})
 		}},
+		"devices": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchDevices(ctx, l, options) }},
 		"primary": {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchPrimary(ctx, l, options) }},
 		"sleep":   {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchSleep(ctx, l, options, *figures) }},
 		"volumes": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
 	}[flag.Arg(0)]
 	if !ok {
-		return errors.New("name a benchmark: address, steady, create, deploy, net, policy, encryption, failover, " +
+		return errors.New("name a benchmark: address, steady, create, deploy, devices, net, policy, encryption, failover, " +
 			"primary, scale, sleep, swarm, turnover or volumes")
 	}
 	if *base == "" {

@@ -163,7 +163,8 @@ func reachesNothingElse(ann, other laptop) {
 		other.setting("Address") + ":8080", node + ":7946", node + ":2377", c.address("node1") + ":2377",
 	} {
 		host, port, _ := strings.Cut(target, ":")
-		r := ann.sh(fmt.Sprintf("ip route add %s dev mesh; timeout 5 bash -c ': </dev/tcp/%[1]s/%s' || echo $?; ip route del %[1]s dev mesh", host, port))
+		r := ann.sh(fmt.Sprintf("ip route add %s dev mesh; timeout 5 bash -c ': </dev/tcp/%[1]s/%s' || echo $?; ip route del %[1]s dev mesh",
+			host, port))
 		if !strings.Contains(r.err, "refused") && !strings.Contains(r.err, "unreachable") {
 			c.t.Errorf("%s is not refused: %v", target, r)
 		}
@@ -215,7 +216,8 @@ func devicesEnd(c *cluster) {
 	phone, certs := c.laptop(3), filepath.Join(c.t.TempDir(), "certs")
 	floating := strings.TrimSpace(c.meshctl("node1", "address", "ls", "-q").out)
 	c.typed("meshctl swarm update --api :2376", "meshctl access add bob --role deployer --stack shop --expires 1h --certs "+certs)
-	bob := fmt.Sprintf("DOCKER_CERT_PATH=%s DOCKER_TLS_VERIFY=1 ip netns exec %s-client meshctl -H tcp://%s:2376 ", certs, c.name, c.address("node1"))
+	bob := fmt.Sprintf("DOCKER_CERT_PATH=%s DOCKER_TLS_VERIFY=1 ip netns exec %s-client meshctl -H tcp://%s:2376 ",
+		certs, c.name, c.address("node1"))
 	phone.join(bob + "device add phone --stack shop --expires 10s --endpoint " + floating)
 	phone.gets("shop-db", call+shopDB+":8080")
 	phone.gets("deadline", call+shopDB+":8080")

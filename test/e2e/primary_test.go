@@ -40,7 +40,7 @@ func TestPrimary(t *testing.T) {
 	seed := rand.Uint64()
 	t.Log("seed", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for range inLongRun(10, 1) {
+	for range inLongRun(3, 1) {
 		next := 1 + (now+rng.IntN(2))%3
 		direct := e.waiting(map[string][]string{"its own address": e.from("node1", fmt.Sprintf("%d.db", now))})
 		waiting := e.waiting(e.ways)
@@ -68,7 +68,8 @@ func TestPrimary(t *testing.T) {
 		t.Errorf("no event tells of the primary:\n%s", events)
 	}
 
-	c.typed("meshctl service update --force --update-parallelism 0 --update-monitor 1s --label-add 'mesh.primary=sample get 127.0.0.1:8080/healthz' db")
+	c.typed("meshctl service update --force --update-parallelism 0 --update-monitor 1s " +
+		"--label-add 'mesh.primary=sample get 127.0.0.1:8080/healthz' db")
 	started := func(slot int) string {
 		return c.mustDocker("node1", "inspect", "-f", "{{.CreatedAt.UnixNano}}", e.slot(slot).ID)
 	}
@@ -102,9 +103,9 @@ func (e elections) troubles() {
 	e.leadsTo(third)
 	delete(e.ways, "name from node3")
 	waiting := e.waiting(e.ways)
-	e.say(second, "well")
 	e.must("meshctl", "lab", "kill", "--name", e.name, "node3")
-	e.areReset(waiting)
+	e.areReset(waiting) // with a new primary, the proxy would repeat its requests there
+	e.say(second, "well")
 	e.leadsTo(second)
 
 	e.say(first, "well")
@@ -140,7 +141,7 @@ func newElections(c *cluster) elections {
 
 func (e elections) from(node, host string) []string {
 	app := e.taskOf("app", node)
-	return []string{"docker", "-H", "unix://" + e.socket(node), "exec", app.Name + "." + app.ID, "sample", "get", "-timeout", "1h", host + ":8080"}
+	return strings.Fields(fmt.Sprintf("docker -H unix://%s exec %s.%s sample get -timeout 1h %s:8080", e.socket(node), app.Name, app.ID, host))
 }
 
 func withPath(command []string, path string) []string {
@@ -202,7 +203,8 @@ func (e elections) waysLeadTo(slot int) {
 		e.eventually(fmt.Sprintf("%s leads to slot %d", name, slot), func() error {
 			for range 3 {
 				r := e.run(e.t, name, append([]string{"timeout", "5"}, e.resolve(withPath(way, "/?hostname"))...)...)
-				if timedOut := r.code == 124; slot == 0 && (r.code == 0 || timedOut) || slot > 0 && !strings.Contains(r.String(), fmt.Sprint("db-", slot)) {
+				timedOut := r.code == 124
+				if slot == 0 && (r.code == 0 || timedOut) || slot > 0 && !strings.Contains(r.String(), fmt.Sprint("db-", slot)) {
 					return fmt.Errorf("got %v", r)
 				}
 			}

@@ -133,7 +133,8 @@ func printTrace(w io.Writer, format string, t report.Trace) error {
 	return nil
 }
 
-const flowsTable = "table {{.Service}}\t{{.Network}}\t{{.Protocol}}\t{{.From}}\t{{.To}}\t{{.Backend}}\t{{.Task}}\t{{.Node}}\t{{.State}}\t{{.Idle}}"
+const flowsTable = "table {{.Service}}\t{{.Network}}\t{{.Protocol}}\t{{.From}}\t{{.To}}\t" +
+	"{{.Backend}}\t{{.Task}}\t{{.Node}}\t{{.State}}\t{{.Idle}}"
 
 // FlowsOptions contains the flags of net flows.
 type FlowsOptions struct {

@@ -54,7 +54,8 @@ func (r Rules) Target(from, to netip.Addr) (_ netip.Addr, allowed bool) {
 	if c < 0 || t < 0 {
 		return to, false
 	}
-	return r.Targets[t].Addr, slices.ContainsFunc(r.Targets[t].Scopes[:], func(s uint32) bool { return slices.Contains(r.Clients[c].Scopes, s) })
+	has := func(s uint32) bool { return slices.Contains(r.Clients[c].Scopes, s) }
+	return r.Targets[t].Addr, slices.ContainsFunc(r.Targets[t].Scopes[:], has)
 }
 
 // The sets and maps.

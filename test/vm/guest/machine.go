@@ -65,6 +65,9 @@ func mountAll(modules string) error {
 			return fmt.Errorf("mount %s on %s: %w", m.kind, m.target, err)
 		}
 	}
+	if err := os.Symlink("/proc/self/fd", "/dev/fd"); err != nil {
+		return err
+	}
 	return bindModules(modules)
 }
 
