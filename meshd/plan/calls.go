@@ -19,10 +19,7 @@ func (p *part) addCallees() {
 	for _, s := range p.from.Services {
 		if protocols, _ := label.Protocols(s.Labels[label.Protocol]); len(protocols) > 0 { // earlier managers accept invalid values
 			for _, vip := range s.VIPs {
-				declared[vip] = web.Callee{
-					ID: s.ID, Name: s.Name, VIP: vip, Protocols: protocols, Held: s.Held, NoPrimary: s.OnlyPrimary && s.Primary == "",
-					Sleep: web.Sleep{Wait: s.Wait, Sleeping: s.Sleeping},
-				}
+				declared[vip] = web.Callee{ID: s.ID, Name: s.Name, VIP: vip, Protocols: protocols, Held: s.Held, Sleep: web.Sleep{Wait: s.Wait, Sleeping: s.Sleeping}}
 			}
 		}
 	}

@@ -29,8 +29,8 @@ type Callee struct {
 	Tasks     []CalledTask
 	Ejection  Ejection      `json:",omitzero"`
 	Affinity  time.Duration `json:",omitempty"`
-	// Held and NoPrimary are as in Service.
-	Held, NoPrimary bool `json:",omitempty"`
+	// Held is as in Service.
+	Held bool `json:",omitempty"`
 	Sleep
 }
 

@@ -93,7 +93,7 @@ func (e elections) troubles() {
 	problem("several primaries")
 	e.exits(1, "service update --label-add mesh.primary=./missing db", "the command is missing")
 	problem("has no primary")
-	e.typed("meshctl service update --label-add mesh.primary=http://:8080/healthz --label-add mesh.protocol=8080/http db")
+	e.typed("meshctl service update --label-add mesh.primary=http://:8080/healthz db")
 
 	slotOn := func(node string) int {
 		return 1 + slices.IndexFunc([]int{1, 2, 3}, func(s int) bool { return e.slot(s).Node == node })

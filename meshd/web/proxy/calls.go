@@ -59,7 +59,6 @@ func (v *view) addCallee(of *web.Callee, at netip.AddrPort, before *view) {
 		earlier = newCallee(&target{stats: &stats{}})
 	}
 	t := &target{key: of.ID + "/" + at.String(), stats: earlier.http1.stats, held: of.Held, sleep: of.Sleep, gauge: v.gauges[of.ID]}
-	t.noPrimary = of.NoPrimary
 	t.service.ID, t.service.Name = of.ID, of.Name
 	for _, task := range of.Tasks {
 		if !task.Draining && !of.Sleeping {

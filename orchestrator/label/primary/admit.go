@@ -94,6 +94,8 @@ func obstacle(v *store.View, s *swarm.ServiceSpec) string {
 		return "with " + label.Idle + ", no task runs that could be the primary"
 	case s.Labels[label.Scale] != "":
 		return "all load goes to one task, so " + label.Scale + " would add tasks in vain"
+	case s.Labels[label.Protocol] != "":
+		return "with " + label.Protocol + ", open calls would stay with a former primary, and one task needs no balancing"
 	case s.EndpointSpec != nil && s.EndpointSpec.Mode == swarm.ResolutionModeDNSRR:
 		return "with the endpoint mode dnsrr, clients would keep the address of a former primary; use the mode vip"
 	case slices.ContainsFunc(s.TaskTemplate.Networks, local):

@@ -42,6 +42,7 @@ func TestAdmit(t *testing.T) {
 	storetest.Create(t, state, p, &store.Node{Node: swarm.Node{ID: "old"}})
 	for want, change := range map[string]func(*swarm.ServiceSpec){
 		"has no clients": func(s *swarm.ServiceSpec) { s.Mode.GlobalJob = &swarm.GlobalJob{} },
+		label.Protocol:   func(s *swarm.ServiceSpec) { s.Labels[label.Protocol] = "80/http" },
 		label.Idle:       func(s *swarm.ServiceSpec) { s.Labels[label.Idle] = "1m" },
 		label.Scale:      func(s *swarm.ServiceSpec) { s.Labels[label.Scale] = "1..3" },
 		"dnsrr":          func(s *swarm.ServiceSpec) { s.EndpointSpec = &swarm.EndpointSpec{Mode: swarm.ResolutionModeDNSRR} },
