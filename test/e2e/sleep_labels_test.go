@@ -157,6 +157,8 @@ var sleepCases = []sleepCase{
 	{label: "mesh.engine-socket=true", flags: "--mount type=bind,src=/var/run/docker.sock,dst=/docker.sock"},
 	{label: "mesh.api=viewer", flags: "--mount type=bind,src=/var/run/docker.sock,dst=/docker.sock"},
 	{label: "mesh.files=x"},
+	{label: "mesh.role=primary"},
+	{label: "mesh.role.check=x"},
 	{label: "mesh.one-off=0x0"},
 
 	{label: "mesh.compose=NAME"},
