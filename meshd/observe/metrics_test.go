@@ -168,7 +168,7 @@ func TestFlows(t *testing.T) {
 		}
 	}
 	got, _ := o.Flows(t.Context(), "web", false)
-	if text := fmt.Sprint(got[0]); text != "{web front tcp 10.0.1.13:40001 10.0.1.2:80 10.0.1.12:80 web.2.t2 node2 container open 0}" {
+	if text := fmt.Sprint(got[0]); text != "{web front tcp 10.0.1.13:40001 10.0.1.2:80 10.0.1.12:80 web.2.t2 node2 container  open 0}" {
 		t.Error(text)
 	}
 }

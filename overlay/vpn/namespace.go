@@ -3,6 +3,7 @@ package vpn
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/internal/proc"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/vpnfilter"
 	"github.com/meshd/meshd/overlay/wellknown"
@@ -31,7 +33,7 @@ func Hold([]string) error {
 	_, _ = io.Copy(io.Discard, os.Stdin)                              // until create has made the link
 	inside, err := link.OpenWithoutFrames()
 	for err == nil && !inside.Gone(wellknown.VPNLink) {
-		time.Sleep(2 * time.Second)
+		tick.Wait(context.Background(), 2*time.Second)
 	}
 	return err
 }
@@ -132,7 +134,7 @@ func (ns *namespace) connect(host *link.Netlink, s State) error {
 		host.Connect(wellknown.VPNLink, r.Node(), r.Gateway(), r.Devices()))
 	// In another namespace, wireguard-go notices only once a second that its interface is up.
 	for began := time.Now(); err == nil && !listens(s.Port) && time.Since(began) < 3*time.Second; {
-		time.Sleep(20 * time.Millisecond)
+		tick.Sleep(context.Background(), 20*time.Millisecond)
 	}
 	return err
 }

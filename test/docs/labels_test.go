@@ -18,6 +18,7 @@ var meshLabel = regexp.MustCompile(`\bmesh\.[a-z][a-z.-]*[a-z]\b`)
 func TestLabelsMatchTheCode(t *testing.T) {
 	// The value is whether the reference contains the label. Guides show the warning about a misspelt one.
 	declared := map[string]bool{"mesh.publsh": true, netopt.Multicast: false, label.HTTP: false, label.Translated: false}
+	declared["mesh.internal"] = true // the domain of devices
 	for _, l := range label.All() {
 		declared[l.Name] = false
 	}

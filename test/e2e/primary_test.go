@@ -246,7 +246,7 @@ func (e elections) waiting(ways map[string][]string) map[string]chan string {
 
 func (e elections) areReset(waiting map[string]chan string) {
 	e.t.Helper()
-	limit := time.After(12 * time.Second) // less than the clients' own keepalives
+	limit := time.After(inLongRun(12*time.Second, patience)) // on an idle machine, less than the clients' own keepalives
 	for name, done := range waiting {
 		select {
 		case <-done:

@@ -21,7 +21,7 @@ func TestEachInvalidLabelIsReported(t *testing.T) {
 	st, p := storetest.New()
 	storetest.Create(t, st, p, &store.Cluster{Level: store.Capability})
 	anyValue := []string{
-		label.Role, label.RoleCheck, label.BackupBefore, label.Files, label.OneOff, label.Directory, label.HoldLevel,
+		label.Primary, label.Role, label.RoleCheck, label.BackupBefore, label.Files, label.OneOff, label.Directory, label.HoldLevel,
 		label.Compose, label.ContainerName, label.DataNode, label.ImageFacts, label.EngineNetwork, label.Reserved,
 	}
 	placeholders := []string{label.ACMERoots, label.ACMEBinding, label.HTTPUsers} // their examples get the same error
