@@ -6,9 +6,9 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 func findDevice(v View, name string) (container, error) {
@@ -27,7 +27,7 @@ func (t *tracer) fromDevice(host string) {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		addrs = []netip.Addr{addr}
 	} else if len(addrs) == 0 {
-		t.broken("name", "use SERVICE.STACK"+report.DeviceDomain, "%s is no name of anything that %s reaches", host, t.from.name)
+		t.broken("name", "use SERVICE.STACK"+wellknown.DeviceDomain, "%s is no name of anything that %s reaches", host, t.from.name)
 	}
 	for _, addr := range addrs[:min(len(addrs), maxTraced)] {
 		if addr == g.Range.Node() {

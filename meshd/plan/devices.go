@@ -8,12 +8,12 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/dns"
-	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/vpn"
+	"github.com/meshd/meshd/overlay/wellknown"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -123,7 +123,7 @@ func (d devices) addNames(a protocol.Assignment, clients map[netip.Addr]dns.Clie
 	for _, at := range a.Task.NetworksAttachments {
 		for _, device := range d.on[at.Network.ID] {
 			if device.Inbound && names != nil && device.Reaches(a.Service.Labels[store.StackLabel], d.parts[at.Network.ID].from.Name) {
-				names[device.Name+report.DeviceSuffix] = []netip.Addr{device.Addr}
+				names[device.Name+wellknown.DeviceSuffix] = []netip.Addr{device.Addr}
 			}
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/dns"
-	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label/publish"
@@ -84,7 +83,7 @@ func addGateway(d devices, out *Output) {
 
 func (g gateway) addClient(d protocol.Device, scopes []scope, sites []string) {
 	filtered := vpnfilter.Client{Addr: d.Addr, Inbound: d.Inbound, Web: len(sites) > 0}
-	resolved := dns.Client{Zones: sites, Private: report.DeviceDomain}
+	resolved := dns.Client{Zones: sites, Private: wellknown.DeviceDomain}
 	for _, s := range scopes {
 		filtered.Scopes, resolved.Zones = append(filtered.Scopes, g.numbers[s]), append(resolved.Zones, s.zone())
 	}
@@ -132,7 +131,7 @@ func (g gateway) alias(name string) netip.Addr {
 // addZones adds the names of a network. Devices get only full ones, since a short one could hide a name of the internet.
 func (g gateway) addZones(p *part) {
 	add := func(s scope, from dns.Zone) {
-		names, suffix := map[string]dns.Name{}, strings.ToLower("."+cmp.Or(s.stack, s.network))+report.DeviceDomain
+		names, suffix := map[string]dns.Name{}, strings.ToLower("."+cmp.Or(s.stack, s.network))+wellknown.DeviceDomain
 		g.out.DNS.Zones[s.zone()] = dns.Zone{Names: names}
 		for name, is := range from.Names {
 			if is.Targets != nil {

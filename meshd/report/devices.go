@@ -5,12 +5,8 @@ import (
 	"time"
 )
 
-const (
-	// DevicesPath lists and adds devices. NAME and NAME/renew are below it. DeviceEntryPath changes where they enter.
-	DevicesPath, DeviceEntryPath = "/mesh/devices", "/mesh/device-entry"
-	// DeviceDomain ends the names that devices resolve, and DeviceSuffix those by which tasks call them.
-	DeviceDomain, DeviceSuffix = ".mesh.internal", ".device"
-)
+// DevicesPath lists and adds devices. NAME and NAME/renew are below it. DeviceEntryPath changes where they enter.
+const DevicesPath, DeviceEntryPath = "/mesh/devices", "/mesh/device-entry"
 
 // AddDevice is the request for a new device.
 type AddDevice struct {

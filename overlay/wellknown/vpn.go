@@ -9,6 +9,8 @@ const (
 	VPNPort = 51830
 	// VPNLink is the node's end of its link to the gateway for devices, and VPNTunnel the gateway's WireGuard interface.
 	VPNLink, VPNTunnel = "mesh-vpn", "mesh-vpn-wg"
+	// DeviceDomain ends the names that devices resolve, and DeviceSuffix those by which tasks call them.
+	DeviceDomain, DeviceSuffix = ".mesh.internal", ".device"
 	// VPNBits is the length of a VPNRange.
 	VPNBits    = 18
 	deviceBits = 21
