@@ -26,7 +26,6 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/policies"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Add adds a device and prints its file, as text or as a QR code. Without a public key in req, it makes a pair.
@@ -51,8 +50,9 @@ func Add(ctx context.Context, dockerCLI command.Cli, req report.AddDevice, asCod
 	for _, w := range d.Warnings {
 		fmt.Fprintln(dockerCLI.Err(), "Warning:", w)
 	}
-	fmt.Fprintf(dockerCLI.Err(), "Device %s reaches SERVICE.%s%s until %s. Turn its tunnel off then, since all its DNS queries use it.\n",
-		d.Name, cmp.Or(slices.Concat(d.Stacks, d.Networks)...), wellknown.DeviceDomain, d.Expires.Local().Format(time.DateTime))
+	fmt.Fprintf(dockerCLI.Err(),
+		"Device %s reaches SERVICE.%s.mesh.internal until %s. Turn its tunnel off then, since all its DNS queries use it.\n",
+		d.Name, cmp.Or(slices.Concat(d.Stacks, d.Networks)...), d.Expires.Local().Format(time.DateTime))
 	return nil
 }
 
