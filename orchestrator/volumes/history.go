@@ -65,6 +65,10 @@ func (h *history) forgotten(v *store.View, nodeID string, found protocol.Volume)
 	return at, !slices.ContainsFunc(v.VolumesNamed(found.Name), recorded) && !slices.ContainsFunc(v.VolumeOpsOn(found.Name), replaces)
 }
 
+func (h *history) hasForgotten(v *store.View, nodeID string, report protocol.VolumeReport) bool {
+	return slices.ContainsFunc(report.Volumes, func(found protocol.Volume) bool { _, is := h.forgotten(v, nodeID, found); return is })
+}
+
 // onlyManager returns the ID of the manager, or "" if there are several.
 func onlyManager(v *store.View) string {
 	managers := slices.DeleteFunc(v.Nodes(), func(n *store.Node) bool { return n.Spec.Role != swarm.NodeRoleManager })

@@ -40,11 +40,10 @@ func newHistoryRig(t *testing.T) historyRig {
 }
 
 func (r historyRig) tell(node string, report protocol.VolumeReport) protocol.VolumeReply {
-	done := false
-	r.do(func(tx *store.Tx) { done = r.past.compare(tx, node, report) })
-	reply := r.send(node, report)
-	reply.Undecided = !done
-	r.store.View(func(v *store.View) { r.past.answer(v, node, report, &reply) })
+	reply, err := inventory{r.store, r.proposer, r.past}.receive(r.Context(), node, report, true)
+	if err != nil {
+		r.Fatal(err)
+	}
 	return reply
 }
 
@@ -118,4 +117,20 @@ func TestPruneSparesWhatManagersForgot(t *testing.T) {
 	if got := newHistoryRig(t).tell("n2", report).Protected; !slices.Equal(got, []string{"new"}) {
 		t.Errorf("protected: %v, want the volume of the forgotten service", got)
 	}
+}
+
+func TestReportWhileTheLogIsReplayed(t *testing.T) {
+	r, moved := newHistoryRig(t), stamped(mark.OfInstall(hoursAgo(2)), time.Time{})
+	var record store.Volume
+	r.do(func(tx *store.Tx) { record = *tx.Volume("data", "n1"); tx.Remove(tx.Volume("data", "n1")) })
+	if _, err := (inventory{r.store, r.proposer, r.past}).receive(t.Context(), "n2", moved, false); err == nil {
+		t.Error("the node gets no reason to report again")
+	}
+	r.create(&record)
+	r.tell("n2", moved)
+	r.store.View(func(v *store.View) {
+		if got := Problems(v); len(got) == 0 || !strings.Contains(got[0].Advice, "export --node n2 data") {
+			t.Errorf("problems %+v, want the advice to use the newer copy", got)
+		}
+	})
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/containerd/errdefs"
+
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -25,43 +27,58 @@ const barrierTimeout = 2 * time.Second
 // Inventory returns the handler of protocol.PathVolumes. It stores which volumes a node has. barrier waits until the store is up to date.
 // announce gets the newest stamp of the only manager's volumes.
 func Inventory(s *store.Store, p store.Proposer, barrier func(context.Context) error, announce func(time.Time)) http.HandlerFunc {
-	limit, past := rpc.NewRateLimiter(volumesPerSecond, volumesBurst), newHistory(announce)
+	limit, in := rpc.NewRateLimiter(volumesPerSecond, volumesBurst), inventory{s, p, newHistory(announce)}
 	return rpc.Handler(func(ctx context.Context, report protocol.VolumeReport) (reply protocol.VolumeReply, _ error) {
 		node := rpc.Peer(ctx).NodeID
 		if err := limit.Wait(ctx, node, max(len(report.Volumes), control.MaxBatch/10)); err != nil {
 			return reply, err
 		}
-		compared := false
 		limited, cancel := context.WithTimeout(ctx, barrierTimeout)
 		defer cancel()
-		current := barrier(limited) == nil // a prune needs a reply even without a quorum
-		if err := store.Transact(ctx, s, p, func(tx *store.Tx) error { compared = past.compare(tx, node, report); return nil }); err != nil {
+		return in.receive(ctx, node, report, barrier(limited) == nil) // a prune needs a reply even without a quorum
+	})
+}
+
+type inventory struct {
+	store    *store.Store
+	proposer store.Proposer
+	past     *history
+}
+
+// receive compares a report with the store, applies it and replies. current says whether the store is known to be up to date.
+func (in inventory) receive(ctx context.Context, node string, report protocol.VolumeReport, current bool) (protocol.VolumeReply, error) {
+	var reply protocol.VolumeReply
+	s, p, past, compared := in.store, in.proposer, in.past, false
+	if err := store.Transact(ctx, s, p, func(tx *store.Tx) error { compared = past.compare(tx, node, report); return nil }); err != nil {
+		return reply, err
+	}
+	var recorded []string
+	s.View(func(v *store.View) {
+		recorded = slices.DeleteFunc(slices.Clone(report.Removed), func(name string) bool { return v.Volume(name, node) == nil })
+	})
+	for more := true; more; {
+		err := store.Transact(ctx, s, p, func(tx *store.Tx) error {
+			// A manager that still replays its log has had nothing to compare with, and a copy with a record is never compared again.
+			if !current && past.hasForgotten(tx.View, node, report) {
+				return errdefs.ErrUnavailable.WithMessage("the manager is not up to date, and does not know all volumes of this node")
+			}
+			err := applyReport(tx, node, report)
+			more = tx.Len() >= control.MaxBatch
+			return err
+		})
+		if err != nil {
 			return reply, err
 		}
-		var recorded []string
-		s.View(func(v *store.View) {
-			recorded = slices.DeleteFunc(slices.Clone(report.Removed), func(name string) bool { return v.Volume(name, node) == nil })
-		})
-		for more := true; more; {
-			err := store.Transact(ctx, s, p, func(tx *store.Tx) error {
-				err := applyReport(tx, node, report)
-				more = tx.Len() >= control.MaxBatch
-				return err
-			})
-			if err != nil {
-				return reply, err
-			}
+	}
+	s.View(func(v *store.View) {
+		reply = replyTo(v, node, report)
+		stamps := v.Level() >= store.LevelMarks
+		if reply.Undecided = stamps && (!current || !compared); stamps && current {
+			past.answer(v, node, report, &reply)
 		}
-		s.View(func(v *store.View) {
-			reply = replyTo(v, node, report)
-			stamps := v.Level() >= store.LevelMarks
-			if reply.Undecided = stamps && (!current || !compared); stamps && current {
-				past.answer(v, node, report, &reply)
-			}
-			reply.Forgotten = slices.DeleteFunc(recorded, func(name string) bool { return v.Volume(name, node) != nil })
-		})
-		return reply, nil
+		reply.Forgotten = slices.DeleteFunc(recorded, func(name string) bool { return v.Volume(name, node) != nil })
 	})
+	return reply, nil
 }
 
 func byName(report protocol.VolumeReport) map[string]*protocol.Volume {
