@@ -11,7 +11,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/cookiejar"
-	"net/http/httptest"
 	"net/url"
 	"os"
 	"os/exec"
@@ -21,6 +20,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 	"github.com/meshd/meshd/test/built"
 	"github.com/meshd/meshd/test/eventually"
 )
@@ -131,9 +131,8 @@ func (c *cluster) login(t *testing.T, person, options string) string {
 
 // dashboard signs a person in as the dashboard's page does. It returns the refusal, or whom the manager then sees.
 func (c *cluster) dashboard(t *testing.T, person string) string {
-	free := httptest.NewServer(nil)
-	free.Close()
-	cmd := meshctl(t, fmt.Sprintf("-H unix://%s dashboard --dir %s --listen %s", c.Socket, t.TempDir(), free.Listener.Addr()))
+	free := certificatestest.FreeAddress(t)
+	cmd := meshctl(t, fmt.Sprintf("-H unix://%s dashboard --dir %s --listen %s", c.Socket, t.TempDir(), free))
 	cmd.Stderr = t.Output()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -141,11 +140,11 @@ func (c *cluster) dashboard(t *testing.T, person string) string {
 	defer func() { cmd.Process.Kill(); cmd.Wait() }()
 	b := c.browser(person)
 	eventually.Within(time.Minute).True(t, "the login page offers the issuer", func() bool {
-		return strings.Contains(read(b.Get(free.URL+"/session")), c.issuer)
+		return strings.Contains(read(b.Get("http://"+free+"/session")), c.issuer)
 	})
 	var reply struct{ URL, Message string }
 	post := func(name, value string) bool {
-		text := read(b.Post(free.URL+"/session", "application/json", strings.NewReader(fmt.Sprintf("{%q:%q}", name, value))))
+		text := read(b.Post("http://"+free+"/session", "application/json", strings.NewReader(fmt.Sprintf("{%q:%q}", name, value))))
 		if err := json.Unmarshal([]byte(text), &reply); err != nil {
 			t.Fatal(text)
 		}
@@ -157,7 +156,7 @@ func (c *cluster) dashboard(t *testing.T, person string) string {
 			t.Fatal("the browser has not come back: ", text)
 		}
 		if post("response", back.Request.URL.RawQuery) {
-			return read(b.Get(free.URL + "/api/mesh/access/self"))
+			return read(b.Get("http://" + free + "/api/mesh/access/self"))
 		}
 	}
 	return "refused: " + reply.Message

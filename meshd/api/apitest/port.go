@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/api/users"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 )
 
 // OpenPort raises the cluster's level, and returns a new port for users on 127.0.0.1. Its certificate also has the names.
@@ -19,9 +20,7 @@ func (r *Rig) OpenPort(names ...string) string {
 	detach, node := p.Attach(r.Control, "node1id"), httptest.NewServer(p)
 	r.T.Cleanup(func() { node.Close(); detach(); p.Wait() })
 	r.Control.Tunnels = membertest.Tunnels{"node1id": node.Listener.Addr().String()}
-	free := httptest.NewServer(nil)
-	free.Close()
-	_, port, _ := net.SplitHostPort(free.Listener.Addr().String())
+	_, port, _ := net.SplitHostPort(certificatestest.FreeAddress(r.T))
 	r.Do(http.MethodPost, report.APIPath, report.UpdateAPI{Listen: &port, Names: &names}).Want(http.StatusOK, "")
 	return port
 }
