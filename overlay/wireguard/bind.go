@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
@@ -61,7 +62,12 @@ func receiver(c *net.UDPConn) conn.ReceiveFunc {
 		all[i].OOB = make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))
 	}
 	last := &caller{} // garbage is costly beside the goroutines of a thousand peers
+	var stream coalescer
 	return func(packets [][]byte, sizes []int, from []conn.Endpoint) (int, error) {
+		if stream.waits {
+			pause := unix.NsecToTimespec(coalescePause.Nanoseconds())
+			_ = unix.Nanosleep(&pause, nil) // Go's timers take a millisecond; a signal may end this early
+		}
 		for i := range packets {
 			all[i].Buffers = packets[i : i+1]
 		}
@@ -73,8 +79,28 @@ func receiver(c *net.UDPConn) conn.ReceiveFunc {
 			}
 			sizes[i], from[i] = m.N, last
 		}
+		stream.note(sizes[:max(n, 0)])
 		return n, err
 	}
+}
+
+const coalescePause = 200 * time.Microsecond
+
+// coalescer lets the packets of a stream gather, as network cards do before an interrupt. wireguard-go merges the segments of one read,
+// which then cross the gateway and are acknowledged as one. Requests and responses are too short to wait.
+type coalescer struct {
+	largeInARow int
+	waits       bool
+}
+
+func (c *coalescer) note(sizes []int) {
+	const large, stream, enough = 1000, 16, 32 // bytes, packets in a row, packets in a read
+	for _, size := range sizes {
+		if c.largeInARow++; size < large {
+			c.largeInARow = 0
+		}
+	}
+	c.waits = c.largeInARow >= stream && len(sizes) < enough
 }
 
 // Send implements conn.Bind. It hands packets of one size to the kernel together, unless the route refuses that.
