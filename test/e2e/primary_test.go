@@ -48,6 +48,7 @@ func TestPrimary(t *testing.T) {
 		e.areReset(waiting)
 		e.leadsTo(0)
 		c.refused(c.meshctl("node1", "service", "exec", "db", "true"), "has no primary")
+		c.typed("docker service update --update-monitor 1ms db | grep -m 10 -c 'no task passes' | grep -x 10") // it keeps waiting
 		e.only(next)
 		e.leadsTo(next)
 		e.say(now, "well")
@@ -93,6 +94,8 @@ func (e elections) troubles() {
 	problem("several primaries")
 	e.exits(1, "service update --label-add mesh.primary=./missing db", "the command is missing")
 	problem("has no primary")
+	e.typed("docker service update --label-add mesh.primary=http://:8080/healthz db")
+	e.refused(e.docker("node1", "service", "update", "--label-add", "mesh.primary=http://:8009/", "db"), "paused because no task passes")
 	e.typed("meshctl service update --label-add mesh.primary=http://:8080/healthz db")
 
 	slotOn := func(node string) int {

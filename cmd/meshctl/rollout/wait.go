@@ -178,6 +178,11 @@ func (w Waiter) observe(ctx context.Context, id string) (result.Observation, err
 	if err != nil {
 		return result.Observation{}, err
 	}
+	for i, t := range current.Items {
+		if t.Labels[label.Role] != "" && t.Status.State == swarm.TaskStateStarting { // only to make Docker's client wait for a primary
+			current.Items[i].Status.State, current.Items[i].Status.Err = swarm.TaskStateRunning, ""
+		}
+	}
 	now := time.Now()
 	found, err := w.API.ServiceInspect(ctx, id, client.ServiceInspectOptions{})
 	if err != nil {

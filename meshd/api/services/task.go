@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
@@ -154,6 +155,9 @@ func (h *Handlers) taskList(w http.ResponseWriter, r *http.Request, c member.Con
 				out = append(out, view.Task(v, t))
 			}
 		}
+		if tf.upToDate {
+			awaitPrimaries(v, out)
+		}
 		return nil
 	})
 	if err != nil {
@@ -164,6 +168,23 @@ func (h *Handlers) taskList(w http.ResponseWriter, r *http.Request, c member.Con
 	}
 	wire.ReplyList(w, out)
 	return nil
+}
+
+// awaitPrimaries shows the tasks of a service without a primary as starting. Docker's client follows a deploy with this list, and reports
+// success once all of them have run for the monitor time, even while the update goes on.
+func awaitPrimaries(v *store.View, tasks []swarm.Task) {
+	lacking := map[string]string{}
+	for i, t := range tasks {
+		if t.Labels[label.Role] == "" {
+			continue
+		}
+		if _, known := lacking[t.ServiceID]; !known {
+			lacking[t.ServiceID] = primary.Lacking(v, v.Service(t.ServiceID))
+		}
+		if why := lacking[t.ServiceID]; why != "" {
+			tasks[i].Status.State, tasks[i].Status.Err = swarm.TaskStateStarting, why
+		}
+	}
 }
 
 // pastIdle reports whether a task has run for longer than the idle time of its service, and does not say why. s may be nil.

@@ -66,6 +66,27 @@ func Claimants(v *store.View, s *store.Service) []*store.Task {
 	return all
 }
 
+// Lacking says why a service with running tasks has no primary that passes its present check, or returns "". s may be nil.
+func Lacking(v *store.View, s *store.Service) string {
+	if !Used(s) {
+		return ""
+	}
+	why := ""
+	for _, t := range v.TasksOfService(s.ID) {
+		switch {
+		case !tasklife.Wanted(t) || !Runs(v, t):
+		case t.ID == s.Primary.Task && t.Claim.Failure == "" && Checked(s, t):
+			return ""
+		default:
+			why = cmp.Or(t.Claim.Failure, why, "no result")
+		}
+	}
+	if why == "" {
+		return ""
+	}
+	return "no task passes the check in " + label.Primary + ": " + why
+}
+
 // Labels returns the labels of a task with its role, if it has one. s may be nil.
 func Labels(s *store.Service, t *store.Task) map[string]string {
 	if !Used(s) || t.Status.State != swarm.TaskStateRunning || t.Hook() || !tasklife.Wanted(t) {

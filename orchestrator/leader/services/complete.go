@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
@@ -54,7 +55,7 @@ func (u *updater) completeChange(slots []*slot, d *decision) {
 		}
 	}
 	switch end := started.Add(updateConfig(u.service, swarm.UpdateStateUpdating).Monitor); {
-	case !u.completeWithout(unplaced, slots):
+	case !u.completeWithout(unplaced, slots), primary.Lacking(u.view, u.service) != "":
 	case unplaced > 0 && reflect.DeepEqual(spec, previous): // the client repeats a request that has not completed
 	case end.After(u.now):
 		d.wake(end)

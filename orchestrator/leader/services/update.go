@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // During an update, a slot is in one of these states:
@@ -254,4 +255,9 @@ func (u *updater) updateSlot(s *slot) step {
 		return step{}
 	}
 	return step{create: u.launcher.newSuccessor(s)}
+}
+
+// failsUpdate reports whether a new task counts as a failure. An unhealthy one is left running, unless the service asks for a rollback.
+func failsUpdate(t *store.Task, config swarm.UpdateConfig) bool {
+	return tasklife.Failed(t) || tasklife.Unhealthy(t) && config.FailureAction == swarm.UpdateFailureActionRollback
 }

@@ -1,11 +1,8 @@
 package services
 
 import (
-	"cmp"
 	"slices"
 	"time"
-
-	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/primary"
@@ -16,7 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
-// This file decides which tasks get connections, where that does not follow from their states, and what that means for updates.
+// This file decides which task is the primary of a service, and what that means for updates.
 
 // choosePrimary stores who is the primary, and reports whether that changes anything. It drops the claims of tasks that nobody checks, so
 // that a node which returns has to claim again.
@@ -88,45 +85,21 @@ func (u *updater) hasNewCheck() bool {
 }
 
 // awaitsPrimary reports whether an update cannot complete because no task passes the present check. It fails one for which that lasts.
-func (u *updater) awaitsPrimary(r rollout, d *decision) (waits bool) {
-	if !primary.Used(u.service) {
+func (u *updater) awaitsPrimary(r rollout, d *decision) bool {
+	why := primary.Lacking(u.view, u.service)
+	if why == "" {
 		return false
 	}
-	since, why := latest(r.started, u.service.Primary.Since), "no result"
+	since := latest(r.started, u.service.Primary.Since)
 	for _, t := range u.tasks {
-		if !tasklife.Wanted(t) || !primary.Runs(u.view, t) {
-			continue
+		if tasklife.Wanted(t) && primary.Runs(u.view, t) {
+			since = latest(since, t.Status.Timestamp)
 		}
-		if t.ID == u.service.Primary.Task && t.Claim.Failure == "" && primary.Checked(u.service, t) {
-			return false
-		}
-		waits, since, why = true, latest(since, t.Status.Timestamp), cmp.Or(t.Claim.Failure, why)
 	}
-	if end := since.Add(2 * primary.MaxElection); waits && end.After(u.now) {
+	if end := since.Add(2 * primary.MaxElection); end.After(u.now) {
 		d.wake(end)
-	} else if waits {
-		u.status.stopUpdate(reasons.Update{}, "because no task passes the check in "+label.Primary+": "+why, r.config.FailureAction)
+	} else {
+		u.status.stopUpdate(reasons.Update{}, "because "+why, r.config.FailureAction)
 	}
-	return waits
-}
-
-// serveUnhealthy gives connections to the tasks of a project whose health checks have given up, as long as no task is healthy. Many checks
-// never pass, which nobody notices with Compose.
-func serveUnhealthy(tasks []*store.Task, d *decision) {
-	healthy := slices.ContainsFunc(tasks, func(t *store.Task) bool { return tasklife.Wanted(t) && t.Status.State == swarm.TaskStateRunning })
-	for _, t := range tasks {
-		if tasklife.Unhealthy(t) && tasklife.Wanted(t) && tasklife.Serves(t) == healthy {
-			next := *t
-			if next.Status.Message = tasklife.ServesUnhealthy; healthy {
-				next.Status.Message = string(swarm.TaskStateStarting)
-			}
-			next.SetReason(t.Why() ^ reasons.ServesUnhealthy)
-			d.update(&next)
-		}
-	}
-}
-
-// failsUpdate reports whether a new task counts as a failure. An unhealthy one is left running, unless the service asks for a rollback.
-func failsUpdate(t *store.Task, config swarm.UpdateConfig) bool {
-	return tasklife.Failed(t) || tasklife.Unhealthy(t) && config.FailureAction == swarm.UpdateFailureActionRollback
+	return true
 }
