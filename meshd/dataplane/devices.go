@@ -2,7 +2,6 @@ package dataplane
 
 import (
 	"context"
-	"fmt"
 	"net/url"
 	"slices"
 	"time"
@@ -43,9 +42,14 @@ func (d *Dataplane) setGateway(ctx context.Context, out plan.Output) error {
 	if len(out.Gateway.Web) > 0 { // another program may have the proxy's ports
 		ctx, cancel := context.WithTimeout(ctx, gatewayPeriod)
 		defer cancel()
-		status, _ := d.cfg.Web.Status(ctx, &url.URL{}) // without one, they stay closed
+		status, err := d.cfg.Web.Status(ctx, &url.URL{})
+		if err != nil {
+			d.log.Warn("private sites are closed until the HTTP proxy responds", "error", err)
+		}
 		out.Gateway.Web = slices.DeleteFunc(slices.Clone(out.Gateway.Web), func(port uint16) bool {
-			return !slices.ContainsFunc(status.Listeners, func(l web.Listener) bool { return l.Problem == "" && l.Address == fmt.Sprint(":", port) })
+			return !slices.ContainsFunc(status.Listeners, func(l web.Listener) bool {
+				return l.Problem == "" && plan.WildcardPort(l.Address) == port
+			})
 		})
 	}
 	return d.cfg.Gateway.Set(out.Gateway)

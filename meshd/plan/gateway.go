@@ -163,9 +163,8 @@ func (g gateway) addSites() map[netip.Addr][]string {
 		return zones
 	}
 	for _, address := range slices.Concat(g.HTTP, g.HTTPS) {
-		host, text, _ := net.SplitHostPort(address)
-		if port, _ := strconv.ParseUint(text, 10, 16); port != 0 && (host == "" || net.ParseIP(host).IsUnspecified()) {
-			g.out.Gateway.Web = append(g.out.Gateway.Web, uint16(port))
+		if port := WildcardPort(address); port != 0 {
+			g.out.Gateway.Web = append(g.out.Gateway.Web, port)
 		}
 	}
 	for i, s := range g.out.Web {
@@ -186,6 +185,16 @@ func (g gateway) addSites() map[netip.Addr][]string {
 		}
 	}
 	return zones
+}
+
+// WildcardPort returns the port of a listener on all addresses of the node, and zero for any other.
+func WildcardPort(address string) uint16 {
+	host, text, _ := net.SplitHostPort(address)
+	port, err := strconv.ParseUint(text, 10, 16)
+	if err != nil || host != "" && !net.ParseIP(host).IsUnspecified() {
+		return 0
+	}
+	return uint16(port)
 }
 
 func isPrivate(s web.Service) bool {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// The pauses between two checks. A command costs the engine a hundred times as much as a request costs.
+	// The pauses between two checks. A command costs more, since the engine starts a process for it.
 	requestPause, commandPause = 500 * time.Millisecond, time.Second
 	timeout                    = 5 * time.Second
 	// A primary yields to another claimant if so many checks in a row have had no result, for so long. It fails after maxDoubt, which is
