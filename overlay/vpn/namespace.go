@@ -151,6 +151,8 @@ func (ns *namespace) admit(s State) error {
 
 // portIsFree tries the port, since wireguard-go only logs that it is taken.
 func portIsFree(port uint16) error {
+	syscall.ForkLock.RLock() // a new child would keep the port until it runs its program
+	defer syscall.ForkLock.RUnlock()
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{Port: int(port)})
 	if err != nil {
 		return err

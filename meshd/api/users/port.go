@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/meshd/meshd/certs"
@@ -104,6 +105,8 @@ func (p *Port) try(port string) error {
 	if port == fmt.Sprint(p.port) {
 		return nil
 	}
+	syscall.ForkLock.RLock() // a new child would keep the port until it runs its program
+	defer syscall.ForkLock.RUnlock()
 	l, err := p.listen(port)
 	if err != nil {
 		return err

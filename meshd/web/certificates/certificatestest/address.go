@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"testing"
 )
 
@@ -14,6 +15,8 @@ var portsTried atomic.Int64
 // another socket before the caller listens.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
+	syscall.ForkLock.RLock() // a new child would keep the port until it runs its program
+	defer syscall.ForkLock.RUnlock()
 	const first, count, perProcess = 10000, 20000, 1009
 	for range count {
 		addr := fmt.Sprint("127.0.0.1:", first+(int64(os.Getpid())*perProcess+portsTried.Add(1))%count)
