@@ -70,7 +70,9 @@ func (s *script) newSwarm(node string) {
 	s.run(node, "service", "rm", "web", "plain")
 	// Docker also updates a service when it assigns an address or a port, and only then.
 	want := []string{"create plain", "create web", "update web", "remove web", "create web", "update web", "update web", "remove web", "remove plain"}
-	told := s.run(node, "events", "--since", stamp(began), "--until", stamp(time.Now()), "--filter", "type=service", "--format", "{{.Action}} {{.Actor.Attributes.name}}")
+	told := s.run(node, "events", "--since", stamp(began), "--until", stamp(time.Now()), "--filter", "type=service",
+		"--format", `{{.Action}} {{.Actor.Attributes.name}}{{with index .Actor.Attributes "updatestate.new"}} {{.}}{{end}}`)
+	told = strings.Replace(told, "update web completed\n", "", 1) // if the scaling ends before the removal
 	if got := strings.Split(told, "\n"); !slices.Equal(got, want) {
 		s.fail("the events are %q, want %q", got, want)
 	}
