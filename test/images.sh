@@ -9,6 +9,8 @@ mkdir "$out"
 # Not for a container with one process: what installs, starts at boot, rotates logs; and PostgreSQL's compiler, which takes 100 MB.
 unneeded='^(adduser|debconf.*|perl.*|libperl.*|systemd.*|libsystemd-shared.*|passwd|postgresql-(common|client-common).*|ssl-cert|lsb-.*|ucf|logrotate|cron.*|init-system-helpers|dpkg|tar|libllvm.*|libz3.*|sysvinit-utils|util-linux.*|mount|login|netbase|locales.*|python3.*|libpython.*|openssl|sensible-utils|gcc-.*-base|media-types|cdebconf|install-info|.*-perl|whiptail|lib(elogind|debian-installer|newt|slang|gdbm|semanage|sepol).*)$'
 
+apt-cache() { command apt-cache -o Dir::Cache::pkgcache=pkgcache.bin "$@"; } # as in unpack.sh
+
 # need_lists downloads the package lists if there are none, as in a new container.
 need_lists() { apt-cache show postgresql >/dev/null 2>&1 || apt-get -q update >/dev/null; }
 
