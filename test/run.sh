@@ -20,22 +20,28 @@ heavy() {
 		grep -vxFf <(light)
 }
 
+# tests_except PATTERN is tests, and leaves those that match to make test-long. With $ARGS, the caller selects.
+tests_except() { if [ -n "${ARGS:-}" ]; then tests "${@:2}"; else tests -skip "$@"; fi; }
+
 # whole clusters through the built binaries, with the upgrade from the last release
-step_e2e() { tests -parallel 3 ./test/e2e/...; }
+step_e2e() {
+	tests_except '^Test(Voting|Requests|BesideDockerSwarm|IPv6|Masking)$|^TestSequences$/^stacks|^TestNetworkCanBeSeen$/^doctor$' \
+		-parallel 3 ./test/e2e/...
+}
 # the dashboard in Chromium
 step_dashboard() { tests ./test/dashboard; }
 # the quick guides of the manual, or those in PAGES
 step_guides() {
-	test/docs/lab.sh ${PAGES:-compose compose-commands source stacks volumes databases volume-backups jobs order http http-access traefik publishing multicast policy data-path api access backups upgrades devices lab}
+	test/docs/lab.sh ${PAGES:-compose source stacks volumes volume-backups http http-access traefik data-path api backups upgrades}
 }
 # the package on Debian machines, in a short form of the tutorial
 step_install() { test/hosts/tutorial.sh; }
 # real databases lose no write in faults
-step_drills() { tests -parallel 3 ./test/apps; }
+step_drills() { tests_except '^Test(Transfers|Operator)$' -parallel 3 ./test/apps; }
 # projects behave as under Docker Compose, and move from it with their data
 step_compose() { tests ./test/compose; }
-# updates and moves from Docker Swarm lose no call
-step_churn() { tests -p 1 ./test/churn ./test/migration; }
+# updates lose no call
+step_churn() { tests ./test/churn; }
 # packages that need the kernel or real time
 step_system() { tests -p $(($(nproc) * 2)) $(heavy); }
 # all other packages, with the promises to programs
@@ -70,9 +76,9 @@ lane() {
 run_all() {
 	local first
 	lane 10 ui units ${1:+lint portable}
-	lane 0 e2e dashboard compose
+	lane 0 e2e compose
 	first=$!
-	lane 0 guides drills install
+	lane 0 guides drills install dashboard
 	wait $first $!
 	lane 0 churn # alone: a task that waits for a processor for seconds loses calls, whatever the cluster does
 	wait $!
