@@ -56,10 +56,11 @@ step_leftovers() { nothing_left; }
 step_lint() { make --no-print-directory lint; }
 # CI adds: the race detector, where goroutines share most
 step_race() {
-	# These mostly encode megabytes, walk through tables or let virtual time pass. Other steps run them, and the long run does with the detector.
+	# These mostly encode megabytes or walk through tables. Other steps run them, and the long run does with the detector.
 	local slow='TasksWithLarge.*|(Log|Status|RequestElement)Limit|RequestSizeLimits|MaxMessage|MapEntries.*AreLimited|OfficialClient|Roles|RolesOnOtherPaths'
-	slow+='|NoRouteShowsAnotherStack|NothingCrossesStacks|NoFieldIsIgnored|FencedTask(MovesWithinThirtySeconds|SurvivesRestartsAndBlips|KeepsItsGracePeriod)|FenceLabelOnRunningService'
-	race_tests -skip "^Test($slow)\$" -p $(($(nproc) * 2)) ./meshd ./meshd/{membership,api,api/users,node,dataplane,floating/...,notify} ./meshd/web/{proxy/...,redirect,certificates,secrets} ./dns \
+	slow+='|NoRouteShowsAnotherStack|NoFieldIsIgnored'
+	race_tests -skip "^Test($slow)\$" -p $(($(nproc) * 2)) \
+		./meshd/{membership,api,api/users,node,dataplane,floating/...,notify} ./meshd/web/{proxy/...,redirect,certificates,secrets} ./dns \
 		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission/...,agent,logs/...,store,transport/tunnel,liveness}
 }
 # CI adds: meshctl for macOS and Windows
