@@ -15,7 +15,7 @@ import (
 const keepCount, keepInterval, maxKeepIdle = 6, 10, 32767
 
 // KeepAlive turns TCP keepalive on for sockets of the processes in a network namespace. The values are the times of silence after which
-// the kernel probes. It ends a connection whose peer then does not respond for a minute. Unlike Tickle, such probes pass firewalls.
+// the kernel probes. It ends a connection whose peer then does not respond for a minute. Unlike Tickle, such probes pass all firewalls.
 func KeepAlive(ns *os.File, sockets map[Socket]time.Duration) error {
 	links := map[string]time.Duration{}
 	for s, silence := range sockets {

@@ -11,12 +11,23 @@ import (
 
 // Tickle sends a TCP acknowledgement with wrong numbers, from the calling thread's network namespace. The socket at to responds with the
 // right ones (RFC 9293, 3.10.7.4). A working connection is not affected. One that its other end has lost gets a reset, although it is idle.
+//
+// Linux's NAT does not translate a segment outside of the window, unless it looks like a repeated handshake. So a second one does. The
+// first is for firewalls that do not know the connection.
 func Tickle(from, to netip.AddrPort) error {
-	const size, ack, hops = 20, 0x10, 64
+	const ack, syn = 0x10, 0x02
+	if first, second := send(from, to, ack), send(from, to, syn|ack); first != nil {
+		return second
+	}
+	return nil
+}
+
+func send(from, to netip.AddrPort, flags byte) error {
+	const size, hops = 20, 64
 	addrs, segment := append(from.Addr().AsSlice(), to.Addr().AsSlice()...), make([]byte, size)
 	binary.BigEndian.PutUint16(segment, from.Port())
 	binary.BigEndian.PutUint16(segment[2:], to.Port())
-	segment[12], segment[13], segment[14] = size/4<<4, ack, 0xff // the last is the window
+	segment[12], segment[13], segment[14] = size/4<<4, flags, 0xff // the last is the window
 	sum := unix.IPPROTO_TCP + size
 	for word := range slices.Chunk(slices.Concat(addrs, segment), 2) {
 		sum += int(binary.BigEndian.Uint16(word))

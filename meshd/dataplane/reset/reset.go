@@ -117,9 +117,6 @@ func (r *Resetter) outside(former []plan.Primary) error {
 		lost := slices.ContainsFunc(former, func(p plan.Primary) bool { return p.Addr == f.Backend.Addr() })
 		if published && lost && f.Protocol == ipvs.TCP && !f.Closing {
 			_ = sockdiag.Tickle(f.To, f.Client) // as above
-			if f.Origin == ebpf.OriginNode {    // the flow has the node's address, where the socket may have the one that it has called
-				_ = sockdiag.Tickle(f.To, netip.AddrPortFrom(f.To.Addr(), f.Client.Port()))
-			}
 		}
 	}
 	return err
