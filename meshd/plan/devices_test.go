@@ -52,3 +52,11 @@ func TestRoutesToDevices(t *testing.T) {
 	task.NetworksAttachments = append(task.NetworksAttachments, swarm.NetworkAttachment{Network: swarm.Network{ID: "n2"}})
 	expect("a task on both", "[10.160.0.4/32] []")
 }
+
+func TestWildcardPort(t *testing.T) {
+	for address, want := range map[string]uint16{":80": 80, "0.0.0.0:80": 80, "[::]:443": 443, "192.0.2.1:80": 0, "localhost:80": 0, "": 0} {
+		if got := WildcardPort(address); got != want {
+			t.Errorf("%q: got %d, want %d", address, got, want)
+		}
+	}
+}

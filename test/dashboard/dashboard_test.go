@@ -28,7 +28,7 @@ func TestDashboard(t *testing.T) {
 		test func(*scene, *page)
 	}{
 		{"reasons", testReasons}, {"pages", testPages}, {"markup", testMarkup}, {"shell", testShell}, {"crash", testCrash},
-		{"settings", testSettings}, {"usage", testUsage}, {"pictures", takePictures}, {"actions", testActions},
+		{"settings", testSettings}, {"usage", testUsage}, {"pictures", takePictures}, {"actions", testActions}, {"primary", testPrimary},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.test(s, p.sub(t)) })
 	}
@@ -352,4 +352,13 @@ func testNodeFails(s *scene, p *page) {
 	p.see("shop_web running 3 of 3") // elsewhere
 	p.open("stacks/shop/logs")
 	p.match(".caution", "node3")
+}
+
+func testPrimary(s *scene, p *page) {
+	s.meshctl("service", "create", "-d", "--no-resolve-image", "--name", "elected", "--replicas", "2", "-p", "8088:8080",
+		"-l", "mesh.primary=http://:8080/healthz", "meshd/sample")
+	defer s.meshctl("service", "rm", "elected")
+	p.open("services")
+	p.click("elected")
+	p.see("running (primary)", "running (replica)")
 }

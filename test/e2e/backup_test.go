@@ -40,6 +40,11 @@ func TestRestore(t *testing.T) {
 	c.mustDocker("node1", "service", "scale", "-d", "web=4")
 	c.running("node1", "web", 4)
 
+	device := c.laptop(1) // its entry will be lost
+	floating := strings.TrimRight(c.address("node1"), "0123456789") + "100"
+	c.typed("meshctl address create --constraint node.role==manager " + floating)
+	device.join("meshctl device add ann --network back --endpoint " + floating)
+
 	changing := make(chan struct{})
 	go func() {
 		defer close(changing)
@@ -106,6 +111,8 @@ func TestRestore(t *testing.T) {
 			return nil
 		})
 	}
+
+	device.gets(device.setting("Address"), call+"-field client web.back.mesh.internal:8080")
 
 	c.mustDocker("node3", "node", "rm", "--force", "node1")
 	c.mustDocker("node3", "service", "update", "-d", "--replicas", "5", "web")

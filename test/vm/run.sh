@@ -34,9 +34,9 @@ for package in $(cut -d ' ' -f 2 <<<"$rows" | sort -u); do
 	compile "$package"
 done
 
-# under runs rows in one machine with the given kernel and number of processors. Each line of the output starts with the kernel, because others run at the same time.
+# under runs rows in one machine with the given kernel and flags. Each line starts with the kernel, because others run at the same time.
 under() {
-	bin/vm -kernel "$1" -processors "$2" -timeout 60m test/vm/rows.sh "$binaries" "${@:3}" 2>&1 | sed -u "/^=== /d; s/^/Linux $1: /"
+	bin/vm -kernel "$1" $2 -timeout 60m test/vm/rows.sh "$binaries" "${@:3}" 2>&1 | sed -u "/^=== /d; s/^/Linux $1: /"
 }
 
 # Most tests are sequential, so that two machines with one processor each are faster than one machine with two.
@@ -44,7 +44,7 @@ failed=0 running=()
 for kernel in $(cut -d ' ' -f 1 <<<"$rows" | sort -u); do
 	[ -e "build/vm/$kernel/vmlinuz" ] || { printf '\nSKIPPED: no test ran on Linux %s: its package could not be downloaded\n\n' "$kernel" >&2; failed=77; [ "$target" = test ] || failed=1; continue; }
 	mapfile -t own < <(sed -n "s/^$kernel //p" <<<"$rows")
-	under "$kernel" 1 "${own[@]}" &
+	under "$kernel" -processors=1 "${own[@]}" &
 	running+=($!)
 done
 for job in "${running[@]}"; do
@@ -53,6 +53,8 @@ done
 
 if [ "$target" = long ]; then
 	compile ./test/e2e
-	under 6.12 2 "./test/e2e -run=TestKernels"{Balancer,WireGuard} || failed=1 # with one processor of a busy host, its nodes miss their heartbeats
+	# With one processor of a busy host, nodes miss their heartbeats. A browser is too slow for the real clock.
+	under 6.12 -processors=2 './test/e2e -run=TestKernelsBalancer' || failed=1
+	under 6.12 '-processors=1 -icount -memory=5000' './test/e2e -run=TestKernelsWireGuard' || failed=1
 fi
 exit $failed

@@ -156,7 +156,7 @@ func (h *Handlers) taskList(w http.ResponseWriter, r *http.Request, c member.Con
 			}
 		}
 		if tf.upToDate {
-			awaitPrimaries(v, out)
+			showLackingPrimaries(v, out)
 		}
 		return nil
 	})
@@ -170,9 +170,9 @@ func (h *Handlers) taskList(w http.ResponseWriter, r *http.Request, c member.Con
 	return nil
 }
 
-// awaitPrimaries shows the tasks of a service without a primary as starting. Docker's client follows a deploy with this list, and reports
-// success once all of them have run for the monitor time, even while the update goes on.
-func awaitPrimaries(v *store.View, tasks []swarm.Task) {
+// showLackingPrimaries shows the tasks of a service without a primary as starting. Docker's client follows a deploy with this list, and
+// reports success once all of them have run for the monitor time, even while the update goes on.
+func showLackingPrimaries(v *store.View, tasks []swarm.Task) {
 	lacking := map[string]string{}
 	for i, t := range tasks {
 		if t.Labels[label.Role] == "" {
