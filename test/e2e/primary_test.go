@@ -219,13 +219,14 @@ func (e elections) waysLeadTo(slot int) {
 // waiting starts requests that get no response. Each channel gets the output when its client ends.
 func (e elections) waiting(ways map[string][]string) map[string]chan string {
 	primary := e.slot(e.primary())
-	open := func() int {
-		sockets := e.on(primary.Node, "nsenter", "-t", fmt.Sprint(e.pid(primary)), "-n", "ss", "-Htn", "state", "established")
-		return strings.Count(sockets.String(), ":8080")
+	path := "/slow?for=1h&" + strings.Repeat("x", 10_000) // its size tells a request from checks and from idle connections of the proxy
+	open := func() []string {
+		list := fmt.Sprintf("nsenter -t %d -n ss -HOtni state established sport 8080", e.pid(primary))
+		return strings.Fields(e.on(primary.Node, "sh", "-c", list+" | grep -E 'bytes_received:[0-9]{5}' | awk '{print $4}'").out)
 	}
 	before, ended := open(), map[string]chan string{}
 	for name, way := range ways {
-		args, done := e.resolve(withPath(way, "/slow?for=1h")), make(chan string, 1)
+		args, done := e.resolve(withPath(way, path)), make(chan string, 1)
 		ended[name] = done
 		go func() {
 			out, _ := exec.CommandContext(e.t.Context(), args[0], args[1:]...).CombinedOutput()
@@ -233,8 +234,8 @@ func (e elections) waiting(ways map[string][]string) map[string]chan string {
 		}()
 	}
 	e.eventually("the requests have arrived", func() error {
-		if n := open(); n < len(ways) || n <= before { // proxies may have idle connections
-			return fmt.Errorf("the primary has %d connections", n)
+		if from := slices.DeleteFunc(open(), func(peer string) bool { return slices.Contains(before, peer) }); len(from) < len(ways) {
+			return fmt.Errorf("the primary has only those from %v", from)
 		}
 		return nil
 	})
