@@ -438,3 +438,12 @@ func TestRecover(t *testing.T) {
 		t.Errorf("request of the lost manager: %v", err)
 	}
 }
+
+// Ansible compares the labels with those that it has given.
+func TestNewClusterLimitsLogsWithoutALabel(t *testing.T) {
+	f, err := InitCluster(ctx(t), InitConfig{})
+	noError(t, err)
+	if c := f.Batch.Changes[0].Object.(*store.Cluster); len(c.Spec.Labels) > 0 || c.LogLimit() != "500m" {
+		t.Errorf("labels %v, and the limit %q", c.Spec.Labels, c.LogLimit())
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"maps"
 	"net"
 	"net/netip"
 	"strconv"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/admission/identity"
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/leader/allocator/ipam"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -157,7 +155,8 @@ func signFirstNode(ctx context.Context, external []*swarm.ExternalCA, f InitResu
 }
 
 func newClusterObject(f InitConfig, ca *certs.CA, id string) (*store.Cluster, error) {
-	c := &store.Cluster{RootCert: ca.CertPEM(), RootKey: ca.KeyPEM(), LastVNI: IngressVNI, Level: store.Capability, PinsVolumes: true}
+	c := &store.Cluster{RootCert: ca.CertPEM(), RootKey: ca.KeyPEM(), LastVNI: IngressVNI, Level: store.Capability}
+	c.PinsVolumes, c.LimitsLogs = true, true
 	c.ID = id
 	c.Spec, c.HeartbeatSet = withDefaults(f.Request.Spec), f.Request.Spec.Dispatcher.HeartbeatPeriod != 0
 	if c.Spec.CAConfig.NodeCertExpiry < minCertLife {
@@ -199,9 +198,9 @@ func tlsInfo(ca *certs.CA) swarm.TLSInfo {
 
 func withDefaults(s swarm.Spec) swarm.Spec {
 	s.Name = clusterName
-	labels := map[string]string{label.LogLimit: label.DefaultLogLimit}
-	maps.Copy(labels, s.Labels)
-	s.Labels = labels
+	if s.Labels == nil {
+		s.Labels = map[string]string{}
+	}
 	if s.Orchestration.TaskHistoryRetentionLimit == nil {
 		s.Orchestration.TaskHistoryRetentionLimit = new(int64(defaultHistory))
 	}

@@ -49,6 +49,8 @@ type Cluster struct {
 	WireGuardPort uint16 `json:",omitempty"`
 	// PinsVolumes makes "pinned" the default of label.Volume. It is not set in clusters of earlier versions until they switch.
 	PinsVolumes bool `json:",omitempty"` // patches store this name and ignore tags, so it cannot change
+	// LimitsLogs is set in new clusters. As a label, it would look like a change to Ansible in each run.
+	LimitsLogs bool `json:",omitempty"`
 	// HeartbeatSet tells a heartbeat period of five seconds in the spec from Docker's default, which meshd does not use.
 	HeartbeatSet bool `json:",omitempty"`
 	// Backups are the regular backups.
@@ -61,6 +63,14 @@ type Cluster struct {
 	Restored time.Time `json:",omitzero"`
 	// API needs LevelMarks.
 	API API `json:",omitzero"`
+}
+
+// LogLimit returns the value of label.LogLimit, its default, or "" if an upgraded cluster has not chosen yet.
+func (c *Cluster) LogLimit() string {
+	if value := c.Spec.Labels[label.LogLimit]; value != "" || !c.LimitsLogs {
+		return value
+	}
+	return label.DefaultLogLimit
 }
 
 // API has the settings of the managers' port for users.

@@ -52,7 +52,7 @@ func describeLargest(c *Case, is store.Condition) (what, advice string) {
 		advice = "`find " + is.Error + " -maxdepth 2 -name '*.log*' -exec truncate -s 0 {} +` empties it"
 		if s := c.Service(is.Service); s != nil && plainName.MatchString(s.Spec.Name) {
 			advice += ". Then start a new log: "
-			if c.Cluster() != nil && label.LogBytes(c.Cluster().Spec.Labels[label.LogLimit]) == 0 {
+			if c.Cluster() != nil && label.LogBytes(c.Cluster().LogLimit()) == 0 {
 				advice += limitLogs + " and "
 			}
 			advice += "`meshctl service update --force " + s.Spec.Name + "`"
@@ -65,7 +65,7 @@ func describeLargest(c *Case, is store.Condition) (what, advice string) {
 // judgeLogLimit tells the users of an upgraded cluster about the setting.
 func judgeLogLimit(q *inquiry) {
 	q.reads(store.KindCluster)
-	if q.Cluster().Spec.Labels[label.LogLimit] == "" {
+	if q.Cluster().LogLimit() == "" {
 		q.note(OfCluster(), "logs", "logs_unlimited", "the log of a task can fill its disk, unless its service or its engine sets a limit",
 			limitLogs+" limits the logs of new tasks; the value off ends this note")
 	}

@@ -56,7 +56,7 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	}
 	out.Secrets, out.Configs = filesOf(v, spec.Template)
 	if c := v.Cluster(); c != nil {
-		out.LogLimit = label.LogBytes(c.Spec.Labels[label.LogLimit])
+		out.LogLimit = label.LogBytes(c.LogLimit())
 	}
 	out.Reload = PendingReload(t)
 	out.Volumes = volumes.Assigned(v, t)
