@@ -121,7 +121,12 @@ func (s scrubber) json(value any) ([]byte, error) {
 	if err := in.Decode(&tree); err != nil {
 		return nil, err
 	}
-	return json.MarshalIndent(s.walk("", "", tree), "", "  ")
+	var text bytes.Buffer
+	out := json.NewEncoder(&text)
+	out.SetIndent("", "  ")
+	out.SetEscapeHTML(false)
+	err = out.Encode(s.walk("", "", tree))
+	return text.Bytes(), err
 }
 
 // walk scrubs the value of a field, which is in the field parent. The elements of a list count as its field.
