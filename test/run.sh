@@ -34,8 +34,6 @@ step_dashboard() { tests ./test/dashboard; }
 step_guides() {
 	test/docs/lab.sh ${PAGES:-compose source stacks volumes volume-backups http http-access traefik data-path api backups upgrades}
 }
-# the package on Debian machines, in a short form of the tutorial
-step_install() { test/hosts/tutorial.sh; }
 # real databases lose no write in faults
 step_drills() { tests_except '^Test(Transfers|Operator)$' -parallel 3 ./test/apps; }
 # projects behave as under Docker Compose, and move from it with their data
@@ -77,9 +75,9 @@ lane() {
 run_all() {
 	local first
 	lane 10 ui units ${1:+lint portable}
-	lane 0 e2e compose
+	lane 0 e2e dashboard
 	first=$!
-	lane 0 guides drills install dashboard
+	lane 0 guides drills compose
 	wait $first $!
 	lane 0 churn # alone: a task that waits for a processor for seconds loses calls, whatever the cluster does
 	wait $!

@@ -1,18 +1,15 @@
 # The programs and images that tests need. None is installed on the machine, and none is a dependency of this module.
 
-.PHONY: tools machine-base last-release engine compose-images bin/vm
+.PHONY: tools last-release engine compose-images bin/vm
 TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar apps/databases.tar apps/sql.tar manual/registry manual/internet \
 	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble ntfy/usr/bin/ntfy \
 	proxy/usr/bin/node issuers/node_modules projects/docker-compose projects/store-1.tar projects/store-2.tar wireguard/usr/bin/wg-quick)
 
 # The machine's packages and their lists come first, since apt changes them for one caller at a time.
 tools: go-is-there ## all that go test needs: engines, images, servers and a browser
-	@test/setup.sh lab tests browser debian hosts
+	@test/setup.sh lab tests browser
 	@bash -ec '. test/images.sh; need_lists'
-	@$(MAKE) -s -j 4 machine-base build voting-images guestbook-images $(TOOLS) last-release
-
-machine-base:
-	@test/hosts/machines.sh base
+	@$(MAKE) -s -j 4 build voting-images guestbook-images $(TOOLS) last-release
 
 last-release:
 	@test/build-revision.sh "$$(cat test/last-release)" >/dev/null

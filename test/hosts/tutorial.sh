@@ -1,13 +1,12 @@
 #!/usr/bin/env bash
 # Runs docs/tutorial.md and docs/laptop.md as they stand, and then upgrades the cluster. Three Debian 13 machines have a user with sudo, like those of a
 # cloud. A fourth is the laptop, where an ordinary user types everything. The machines have no uplink, so their engines are installed beforehand.
-# Without MESHD_TEST_LONG=1, it packs the programs of bin/, skips scaling and updates, and ends after the first message.
 #   tutorial.sh [DIST]    a directory with the package and the archive of meshctl; by default they are built
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 [ "$(id -u)" -eq 0 ] || { echo "tutorial.sh: machines need root" >&2; exit 1; }
 PATH=$PATH:/usr/sbin:/sbin
-lab=tutorial$$ long=${MESHD_TEST_LONG:-}
+lab=tutorial$$
 work=$(mktemp -d)
 . test/hosts/checks.sh
 . test/hosts/units.sh
@@ -64,7 +63,7 @@ says() {
 trap tear_down EXIT
 arch=$(go env GOHOSTARCH) dist=${1:-$work/dist}
 ls bin/meshd-restic build/{manual/{registry,internet},registry,s3,acme,ntfy,guestbook} >/dev/null 2>&1 || make -s tools
-[ $# -gt 0 ] || QUICK=$([ -n "$long" ] || echo 1) DIST=$dist cmd/packaging/build.sh "$arch" "linux/$arch" >/dev/null
+[ $# -gt 0 ] || DIST=$dist cmd/packaging/build.sh "$arch" "linux/$arch" >/dev/null
 DEBIAN=13 test/hosts/machines.sh up "$lab" 4
 start_internet "$lab" 10.0.0.254 10.0.0.{1,2,3}
 prepare 4 laptop me
@@ -100,16 +99,14 @@ await open-it
 await open-it-2
 check "log in and store something" api categories -d '{"title": "kept"}'
 for i in 2 3; do check "server$i serves it too" within has_data --connect-to "::server$i:"; done
-if [ -n "$long" ]; then
-	start_requests
-	follow scale-it
-	follow scale-it-2
-	check "all tasks are measured" within says 0 '^feeds_web 3 [1-9]' as_reader meshctl service stats --format '{{.Name}} {{.Tasks}} {{.MemUsage}}'
-	follow update-it-without-downtime
-	fails update-it-without-downtime-2
-	follow update-it-without-downtime-3
-	check_requests
-fi
+start_requests
+follow scale-it
+follow scale-it-2
+check "all tasks are measured" within says 0 '^feeds_web 3 [1-9]' as_reader meshctl service stats --format '{{.Name}} {{.Tasks}} {{.MemUsage}}'
+follow update-it-without-downtime
+fails update-it-without-downtime-2
+follow update-it-without-downtime-3
+check_requests
 await reboot-a-server
 check docs/tutorial.md#reboot-a-server-2 run_block '@(0|255)' reboot-a-server-2 # the reboot may close the connection first
 test/hosts/machines.sh restart "$lab" 3
@@ -123,14 +120,11 @@ follow get-a-message-when-something-breaks
 follow get-a-message-when-something-breaks-2
 topic=$(cat "$home/topic.txt")
 check "the test message arrives" within has_message "$topic" '^Test: '
-if [ -n "$long" ]; then
-	follow get-a-message-when-something-breaks-3
-	check "the crash is listed" within says 0 broken as_reader meshctl problem ls
-	check "its message arrives" within has_message "$topic" broken
-	follow get-a-message-when-something-breaks-4
-fi
+follow get-a-message-when-something-breaks-3
+check "the crash is listed" within says 0 broken as_reader meshctl problem ls
+check "its message arrives" within has_message "$topic" broken
+follow get-a-message-when-something-breaks-4
 check "meshd comes back after a crash" survives_crash 3
-[ -n "$long" ] || exit "$failed"
 
 # The new package and the administrator have both changed the settings, and another package manager is at work.
 newer_package "$home/meshd.deb" "$home/new.deb"
