@@ -73,4 +73,6 @@ type Restored struct {
 	Channels []string `json:",omitempty"`
 	// Users has the names of the credentials and trusts that are valid again, even if they were removed after the backup.
 	Users []string `json:",omitempty"`
+	// Devices has the names of the backup's devices, for the same reason.
+	Devices []string `json:",omitempty"`
 }

@@ -78,7 +78,8 @@ func TestRestore(t *testing.T) {
 	}
 
 	began := time.Now()
-	if r := c.outside("meshctl", "-H", "unix://"+c.socket("node3"), "swarm", "restore", "--identity", backupKey, "s3://bucket/swarm/"); r.code != 0 {
+	r := c.outside("meshctl", "-H", "unix://"+c.socket("node3"), "swarm", "restore", "--identity", backupKey, "s3://bucket/swarm/")
+	if r.code != 0 || !strings.Contains(r.out, `devices are back: ["ann"]`) {
 		t.Fatalf("restore: %v", r)
 	}
 	c.eventually("the lost manager is down", func() error {

@@ -165,6 +165,9 @@ func printRestored(w io.Writer, r report.Restored) error {
 	if err == nil && len(r.Users) > 0 {
 		_, err = fmt.Fprintf(w, "These users and trusts have access, as in the backup: %q. Repeat \"meshctl access rm\" for those that you have removed since.\n", r.Users)
 	}
+	if err == nil && len(r.Devices) > 0 {
+		_, err = fmt.Fprintf(w, "These devices are back: %q. Repeat \"meshctl device rm\" for those that you have removed since.\n", r.Devices)
+	}
 	if err == nil && r.Locked {
 		_, err = fmt.Fprintln(w, `Autolock is on, as in the backup: a manager that starts needs the unlock key ("meshctl swarm unlock-key" shows it).`)
 	}

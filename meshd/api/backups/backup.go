@@ -73,6 +73,9 @@ func (h *Handlers) restore(w http.ResponseWriter, r *http.Request) error {
 		for _, t := range v.Trusts() {
 			restored.Users = append(restored.Users, t.Name)
 		}
+		for _, d := range v.Devices() {
+			restored.Devices = append(restored.Devices, d.Name)
+		}
 		for _, c := range v.Channels() {
 			restored.Channels = append(restored.Channels, c.Name)
 		}
