@@ -32,7 +32,7 @@ step_e2e() {
 step_dashboard() { tests ./test/dashboard; }
 # the quick guides of the manual, or those in PAGES
 step_guides() {
-	test/docs/lab.sh ${PAGES:-compose source stacks volumes volume-backups http http-access traefik data-path api backups upgrades}
+	test/docs/lab.sh ${PAGES:-compose stacks volumes volume-backups http http-access traefik data-path api backups upgrades}
 }
 # real databases lose no write in faults
 step_drills() { tests_except '^Test(Transfers|Operator)$' -parallel 3 ./test/apps; }

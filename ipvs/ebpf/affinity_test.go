@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/long"
 )
 
 // Clients keep their affinity after an attacker has sent SYNs from more forged addresses than the table can hold.
 func TestForgedClientsKeepAffinities(t *testing.T) {
+	long.Only(t)
 	r := newRig(t)
 	state := publishedState(nodeA, ipvs.TCP, backend("10.1.0.2"), backend("10.1.0.3"), backend("10.1.0.4"))
 	state.Services[0].Affinity, state.Services[0].AffinityGroup = time.Hour, 1

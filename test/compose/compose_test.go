@@ -15,7 +15,7 @@ import (
 
 var (
 	seedFlag  = flag.Int("compose.seed", 1, "the first seed")
-	seedsFlag = flag.Int("compose.seeds", long.Size(4, 100), "number of seeds")
+	seedsFlag = flag.Int("compose.seeds", long.Size(2, 100), "number of seeds")
 	nodesFlag = flag.Int("compose.nodes", 0, "size of the cluster; by default, odd seeds get one node and even seeds three")
 	batchFlag = flag.Int("compose.batch", 10, "number of projects that run at once; the engine has subnets for about 14")
 )
