@@ -12,8 +12,8 @@ import (
 // Tickle sends a TCP acknowledgement with wrong numbers, from the calling thread's network namespace. The socket at to responds with the
 // right ones (RFC 9293, 3.10.7.4). A working connection is not affected. One that its other end has lost gets a reset, although it is idle.
 //
-// Linux's NAT does not translate a segment outside of the window, unless it looks like a repeated handshake. So a second one does. The
-// first is for firewalls that do not know the connection.
+// It sends an ACK, which passes firewalls that do not track the connection, and a SYN-ACK, which Linux's NAT translates even outside of
+// the window. It fails only if it can send neither.
 func Tickle(from, to netip.AddrPort) error {
 	const ack, syn = 0x10, 0x02
 	if first, second := send(from, to, ack), send(from, to, syn|ack); first != nil {

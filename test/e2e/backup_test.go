@@ -41,7 +41,7 @@ func TestRestore(t *testing.T) {
 	c.running("node1", "web", 4)
 
 	device := c.laptop(1) // its entry will be lost
-	floating := strings.TrimRight(c.address("node1"), "0123456789") + "100"
+	floating := c.spareAddress()
 	c.typed("meshctl address create --constraint node.role==manager " + floating)
 	device.join("meshctl device add ann --network back --endpoint " + floating)
 

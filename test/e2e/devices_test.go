@@ -149,6 +149,11 @@ func TestKernelsWireGuard(t *testing.T) {
 	c.refused(l.sh(call+l.setting("DNS")), "deadline")
 }
 
+// spareAddress returns an address in the subnet of the nodes that no machine has.
+func (c *cluster) spareAddress() string {
+	return strings.TrimRight(c.address("node1"), "0123456789") + "100"
+}
+
 func deployDevices(stack string) string {
 	return "STACK=" + stack + " meshctl stack deploy --detach --resolve-image never -c testdata/devices.yml " + stack
 }
@@ -199,7 +204,7 @@ func fileKeepsWorking(ann laptop) {
 	c.running("node1", "shop_db", 0)
 	c.typed("meshctl service update -d --label-rm mesh.idle shop_db")
 
-	floating := strings.TrimRight(c.address("node2"), "0123456789") + "100"
+	floating := c.spareAddress()
 	c.typed("meshctl address create --constraint node.role==worker "+floating, "meshctl device entry "+floating)
 	c.must(ann.command("wg set mesh peer " + ann.setting("PublicKey") + " endpoint " + floating + ":51830")...)
 	works()
