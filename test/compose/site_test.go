@@ -64,10 +64,7 @@ func newSite(t testing.TB, nodes int) *site {
 	if os.Getuid() != 0 || testing.Short() {
 		t.Skip("SKIPPED: labs need root, and are not short")
 	}
-	dir, err := os.MkdirTemp("/var/tmp", "meshd-compose") // /tmp may be in memory, where meshd takes data for disposable
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	name := labname.Of("compose")
+	dir, name := t.TempDir(), labname.Of("compose")
 	s := &site{t: t, srv: filepath.Join(dir, lab.Client)}
 	must(t, os.Mkdir(s.srv, 0o755))
 	// meshd is the first program of a node, so its engine finds the disk after each boot.
@@ -75,6 +72,7 @@ func newSite(t testing.TB, nodes int) *site {
 	must(t, os.WriteFile(dir+"/boot", []byte(boot), 0o755))
 	must(t, labname.Clear(t.Context(), name))
 	t.Cleanup(func() { must(t, lab.Down(context.Background(), name, nil)) })
+	var err error
 	s.Lab, err = lab.Up(t.Context(), lab.Options{Name: name, Nodes: nodes, Bare: true, EngineBridge: true, Meshd: dir + "/boot"})
 	must(t, err)
 	infos, err := s.Ls(t.Context())

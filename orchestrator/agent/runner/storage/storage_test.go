@@ -13,9 +13,11 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/volume"
 
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
@@ -68,5 +70,17 @@ func TestRestartLoopSparesTheLongestRuns(t *testing.T) {
 	}
 	if got, want := s.SparedVolumes(t.Context()), []string{"2ns", "3ns", "9ns"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestOnlyProjectsKeepDataInMemory(t *testing.T) {
+	for written, want := range map[string]bool{"./db": true, "~/db": true, "/dev/shm/db": false, "": false} {
+		v := volume.Volume{
+			Driver: "local", Labels: map[string]string{label.Directory: written},
+			Options: map[string]string{"type": "none", "o": "bind", "device": "/dev/shm/db"},
+		}
+		if got := onOwnDisk(v); got != want {
+			t.Errorf("the directory %q is guarded: %v, want %v", written, got, want)
+		}
 	}
 }

@@ -7,6 +7,7 @@ package storage
 import (
 	"context"
 	"log/slog"
+	"path/filepath"
 	"strings"
 	"sync"
 
@@ -21,6 +22,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 	"github.com/meshd/meshd/orchestrator/agent/runner/nodeinfo"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
@@ -77,7 +79,12 @@ func onOwnDisk(v volume.Volume) bool {
 	if !strings.Contains(v.Options["o"], "bind") {
 		return true
 	}
-	return volumes.OnOwnDisk(v.Driver, map[string]string{"type": mountOf(dir).FSType})
+	options := map[string]string{"type": mountOf(dir).FSType}
+	// A project has data in its own directories even if it is in memory, as below /tmp on Debian 13. A path such as /run/app has none.
+	if written := v.Labels[label.Directory]; written != "" && !filepath.IsAbs(written) {
+		return !isNetwork(options)
+	}
+	return volumes.OnOwnDisk(v.Driver, options)
 }
 
 // mountOf returns the mount that has a directory.
