@@ -29,7 +29,7 @@ const (
 	// LevelMarks adds the marks of volumes. Earlier managers would forget a volume that is missing, and start its task empty.
 	// It also adds one-off commands, the list of problems and the channels for messages.
 	LevelMarks Level = 3
-	// LevelDevices adds the kinds device and gateway.
+	// LevelDevices adds the kinds device and gateway, and roots with an RSA key, with which earlier managers cannot sign.
 	LevelDevices Level = 4
 
 	// Capability is the level of this version of meshd.

@@ -85,7 +85,7 @@ func storeSettings(tx *store.Tx, want swarm.Spec, rotate map[string]bool) error 
 		return err
 	}
 	if ca, err := certs.ParseCA([]byte(want.CAConfig.SigningCACert), []byte(want.CAConfig.SigningCAKey)); err == nil && ca.HasRSAKey() {
-		if err := tx.Require("a root with an RSA key", store.Need{Nodes: feature.RSARoot}); err != nil {
+		if err := tx.Require("a root with an RSA key", store.Need{Level: store.LevelDevices, Nodes: feature.RSARoot}); err != nil {
 			return err
 		}
 	}
