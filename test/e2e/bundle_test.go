@@ -48,7 +48,6 @@ func TestBundle(t *testing.T) {
 		"cluster/services.json": "VERSION=(hidden)", "cluster/tasks.json": "unhealthy", "cluster/events.json": "mistyped",
 		"cluster/doctor.json": "node2", "nodes/node2-*/meshd.log": "joined swarm", "nodes/node2-*/goroutines.txt": "meshd/dataplane",
 		"nodes/node2-*/heap.pprof": "\x1f\x8b", "nodes/node2-*/info.json": "KernelVersion", "nodes/node2-*/data-plane.json": "Node",
-		"cluster/denied.json": "Denials",
 	})
 	if !long.Run() { // the doctor waits for the silent node
 		return

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -87,6 +88,9 @@ func testSuggestedRules(t *testing.T, b ballot) {
 	}) {
 		t.Errorf("the refusal of worker to vote is not listed: %v", denied)
 	}
+	bundle := filepath.Join(t.TempDir(), "report.tar.gz")
+	b.prints(b.meshctl("node1", "doctor", "--bundle", bundle), "Wrote")
+	b.prints(b.run(t, "tar", "tar", "-xOf", bundle, "--wildcards", "*/denied.json"), "voting_worker")
 }
 
 // testSilentNodes checks that rules hold without meshd, and that a change is not in force until it is back.

@@ -80,7 +80,7 @@ func (h Handlers) cluster(ctx context.Context) report.Bundle {
 		return p.Bundle
 	}
 	p.get(ctx, "problems.json", report.ProblemsPath, nodeTimeout)
-	p.get(ctx, "denied.json", "/mesh/net/denials", nodeTimeout)
+	p.get(ctx, "denied.json", report.NetPath+"denials", nodeTimeout)
 	events, _, _ := c.Journal().After(0)
 	p.encode("events.json", events)
 	leader, _ := c.Leader()
