@@ -47,7 +47,7 @@ enter() {
 	bind "$dir/clone" "$checkout" # Go's cache depends on the path
 	if [ -z "${COLD:-}" ]; then
 		for name in "$GOCACHE" "$GOMODCACHE"; do bind "$name" "$name"; done
-		bind "$dir/debs" "$checkout/build/debs"
+		bind "$dir/debs" /root/.cache/meshd/debs
 		bind "$dir/archives" /var/cache/apt/archives
 	fi
 	cd "$root"

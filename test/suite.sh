@@ -4,27 +4,35 @@
 #	suite.sh bookworm test/unpack.sh FOLDER PACKAGE...
 set -euo pipefail
 suite=${1:?usage: suite.sh SUITE COMMAND...}
-state=$(realpath -m "$(dirname "${BASH_SOURCE[0]}")/../build/debs/$suite")
+state=${XDG_CACHE_HOME:-~/.cache}/meshd/debs/$suite
 keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 [ -e $keyring ] && command -v apt-get >/dev/null || { echo "suite.sh: packages of Debian $suite need apt-get and the package debian-archive-keyring" >&2; exit 1; }
 
-mkdir -p "$state/lists/partial"
-exec 9>"$state/lock"
-flock 9
-{
-	echo "deb [signed-by=$keyring] http://deb.debian.org/debian $suite main"
-	[ "$suite" = testing ] || echo "deb [signed-by=$keyring] http://security.debian.org/debian-security $suite-security main"
-} >"$state/sources.list"
-cat >"$state/apt.conf" <<END
-Dir::Etc::sourcelist "$state/sources.list";
-Dir::Etc::sourceparts "-";
-Dir::State::lists "$state/lists";
-Dir::State::status "/dev/null";
-Dir::Cache "$state";
-Acquire::Languages "none";
-Acquire::AllowReleaseInfoChange "true"; // testing gets a new code name with each release
-APT::Sandbox::User "root";
-END
 export APT_CONFIG=$state/apt.conf
-apt-get -q --error-on=any update >/dev/null || { echo "suite.sh: cannot download the package lists of Debian $suite" >&2; exit 1; }
-exec "${@:2}"
+
+update() {
+	{
+		echo "deb [signed-by=$keyring] http://deb.debian.org/debian $suite main"
+		[ "$suite" = testing ] || echo "deb [signed-by=$keyring] http://security.debian.org/debian-security $suite-security main"
+	} >"$state/sources.list"
+	cat >"$APT_CONFIG" <<-END
+		Dir::Etc::sourcelist "$state/sources.list";
+		Dir::Etc::sourceparts "-";
+		Dir::State::lists "$state/lists";
+		Dir::State::status "/dev/null";
+		Dir::Cache "$state";
+		Acquire::Languages "none";
+		Acquire::AllowReleaseInfoChange "true"; // testing gets a new code name with each release
+		APT::Sandbox::User "root";
+	END
+	apt-get -q --error-on=any -o Dir::Cache::pkgcache=pkgcache.bin update >/dev/null && touch "$state/updated"
+}
+
+mkdir -p "$state/lists/partial"
+# Commands share the lists, and an update, at most one an hour, waits until they have ended.
+recent() { [ -n "$(find "$state" -maxdepth 1 -name updated -mmin -60)" ]; }
+exec 7>"$state/updating" 9>"$state/lock"
+flock 7
+recent || { flock 9 && update; } || { echo "suite.sh: cannot download the package lists of Debian $suite" >&2; exit 1; }
+flock --shared 9
+exec "${@:2}" 7>&-
