@@ -56,7 +56,7 @@ step_lint() { make --no-print-directory lint; }
 step_race() {
 	# These mostly encode megabytes or walk through tables. Other steps run them, and the long run does with the detector.
 	local slow='TasksWithLarge.*|(Log|Status|RequestElement)Limit|RequestSizeLimits|MaxMessage|MapEntries.*AreLimited|OfficialClient|Roles|RolesOnOtherPaths'
-	slow+='|NoRouteShowsAnotherStack|NoFieldIsIgnored'
+	slow+='|NoRouteShowsAnotherStack|NoFieldIsIgnored|LargeEntriesAreCompacted|ReportsFitRequests|MessageLimitForManyTasks'
 	race_tests -skip "^Test($slow)\$" -p $(($(nproc) * 2)) \
 		./meshd/{membership,api,api/users,node,dataplane,floating/...,notify} ./meshd/web/{proxy/...,redirect,certificates,secrets} ./dns \
 		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission/...,agent,logs/...,store,transport/tunnel,liveness}
@@ -74,7 +74,7 @@ lane() {
 # Labs wait for timers much of the time, so several run at once, and what tolerates pauses gets the rest of the processors.
 run_all() {
 	local first
-	lane 10 ui units ${1:+lint portable}
+	lane 10 ui ${1:+lint portable} units # units come last, since they can use all processors at the end
 	lane 0 e2e dashboard
 	first=$!
 	lane 0 guides drills compose

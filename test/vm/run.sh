@@ -19,6 +19,7 @@ without() {
 [ "$(uname -m)" = x86_64 ] || without "the virtual machines are x86-64, but this machine is $(uname -m)"
 [ "$(id -u)" -eq 0 ] || without "sharing files with a virtual machine requires root"
 test/vm/setup.sh || without "setup.sh failed; see above"
+[ "$target" = test ] || test/vm/kernel.sh 5.10 # Debian 11 may be removed from the archive's servers; the other kernels still run then
 go build -o bin/vm ./test/vm || exit 1
 
 # A failure in the guest must reach this script. The guest has one processor, because with two its kernel can crash (see machine.go).

@@ -5,4 +5,3 @@ cd "$(dirname "${BASH_SOURCE[0]}")"
 ../setup.sh vm
 ./kernel.sh 6.12
 ./kernel.sh 6.1
-./kernel.sh 5.10 || true # Debian 11 may be removed from the archive's servers. run.sh skips its kernel in that case.
