@@ -28,9 +28,10 @@ update() {
 	apt-get -q --error-on=any -o Dir::Cache::pkgcache=pkgcache.bin update >/dev/null && touch "$state/updated"
 }
 
-mkdir -p "$state/lists/partial"
-# Commands share the lists, and an update, at most one an hour, waits until they have ended.
 recent() { [ -n "$(find "$state" -maxdepth 1 -name updated -mmin -60)" ]; }
+
+# Commands hold a shared lock on the lists (9), and an update an exclusive one. The other lock (7) keeps two callers from both updating.
+mkdir -p "$state/lists/partial"
 exec 7>"$state/updating" 9>"$state/lock"
 flock 7
 recent || { flock 9 && update; } || { echo "suite.sh: cannot download the package lists of Debian $suite" >&2; exit 1; }

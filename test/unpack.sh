@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Unpacks packages of this distribution into a directory without installing them, so that no service starts and no user is created. All checkouts
-# share the downloads, as they share Go's cache. A package stays there, also decompressed, for 30 days after its last use.
+# share the downloads in ~/.cache/meshd. A package stays there, also decompressed, for 30 days after its last use.
 #
 #	unpack.sh FOLDER PACKAGE...
 set -euo pipefail
@@ -19,7 +19,7 @@ apt-get() { command apt-get -o Dir::Cache::pkgcache=pkgcache.bin "$@"; }
 # download gets those of the packages that the cache does not have, and sets names to the file names of all.
 download() {
 	local name missing=()
-	names=$(cd / && apt-get download --print-uris "$@" | awk '{print $2}') || return # here, apt would omit files that exist
+	names=$(cd / && apt-get download --print-uris "$@" | awk '{print $2}') || return # in the cache, apt would omit files that exist
 	for name in $names; do
 		touch --no-create "$name" "$name.tar"
 		[ -e "$name.tar" ] || missing+=("${name%%_*}")

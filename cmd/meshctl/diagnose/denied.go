@@ -27,7 +27,7 @@ func Denied(ctx context.Context, w, warnings io.Writer, c meshapi.Client, o Flow
 	var warned []string
 	return followRows(ctx, w, o, deniedTable, header, func() (rows []followedRow, err error) {
 		var all report.Denials
-		err = c.Get(ctx, "/mesh/net/denials", url.Values{"service": {o.Service}}, &all)
+		err = c.Get(ctx, report.NetPath+"denials", url.Values{"service": {o.Service}}, &all)
 		for _, gap := range all.Gaps {
 			if !slices.Contains(warned, gap) {
 				fmt.Fprintln(warnings, "WARNING:", terminal.Printable(gap))
