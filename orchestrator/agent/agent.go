@@ -92,9 +92,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.updateView()
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return a.cfg.Engine.Run(gctx) })
-	for _, t := range saved.Assignments {
-		a.assign(gctx, t)
-	}
+	a.assign(gctx, saved.Assignments)
 	close(a.adopted)
 	defer a.leases.wake.Start(gctx, a.runRenewer)()
 	g.Go(func() error { return a.runSessions(gctx) })
@@ -147,9 +145,7 @@ func (a *Agent) apply(ctx context.Context, m protocol.Message) error {
 	for _, id := range d.Gone { // first, because new tasks may have to wait for these
 		a.unassign(id)
 	}
-	for _, t := range d.Set {
-		a.assign(ctx, t)
-	}
+	a.assign(ctx, d.Set)
 	a.removeOrphans(ctx, d)
 	if len(d.Set)+len(d.Gone) > 0 {
 		a.save()
@@ -160,14 +156,22 @@ func (a *Agent) apply(ctx context.Context, m protocol.Message) error {
 	return nil
 }
 
-// assign passes a task to its worker and starts one if there is none. Attachments have no
+// assign applies assignments in one step. Otherwise a new task could see its predecessor before that is told to stop, and start beside
+// it on the same data (waitsFor).
+func (a *Agent) assign(ctx context.Context, tasks []protocol.Assignment) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, t := range tasks {
+		a.assignLocked(ctx, t)
+	}
+}
+
+// assignLocked passes a task to its worker and starts one if there is none. Attachments have no
 // worker, because the agent does not run their containers (attach.go).
-func (a *Agent) assign(ctx context.Context, t protocol.Assignment) {
+func (a *Agent) assignLocked(ctx context.Context, t protocol.Assignment) {
 	if t.Task.Spec.NetworkAttachmentSpec != nil {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
 	w := a.workers[t.Task.ID]
 	if w == nil {
 		c := a.orphans[t.Task.ID]

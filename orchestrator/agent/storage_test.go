@@ -25,6 +25,11 @@ func writer(id, service string, slot int, exclusive bool) protocol.Assignment {
 	return a
 }
 
+// slowToAssign gives the first task of a message time to start before the agent gets to the last one.
+type slowToAssign struct{ agent.Runner }
+
+func (slowToAssign) NoteService(string, swarm.Annotations) { time.Sleep(5 * time.Millisecond) }
+
 func TestOneWriter(t *testing.T) {
 	const unassigned = swarm.TaskState("")
 	scaled := writer("new", "postgres", 2, false)
@@ -51,6 +56,7 @@ func TestOneWriter(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := newRig(t)
+			r.cfg.Runner = slowToAssign{r.engine}
 			r.start()
 			old := writer("old", "db", 1, true)
 			r.send(full(old))
@@ -62,14 +68,18 @@ func TestOneWriter(t *testing.T) {
 				r.cfg.StateDir = t.TempDir()
 				r.start()
 			}
-			if old.Task.DesiredState = tc.old; tc.old == unassigned {
-				r.send(full(tc.next))
-			} else {
-				r.send(full(tc.next, old))
+			tasks := []protocol.Assignment{tc.next}
+			for _, id := range []string{"a", "b", "c", "d", "e"} {
+				tasks = append(tasks, task(id, swarm.TaskStateShutdown, swarm.TaskStateShutdown))
 			}
+			if old.Task.DesiredState = tc.old; tc.old != unassigned {
+				tasks = append(tasks, old)
+			}
+			r.send(full(tasks...))
 			if tc.waits {
 				r.waitFor("the new task says what it waits for", func() bool {
-					return strings.HasSuffix(r.managers.Status("new").Err, "db.1.old to stop: it still has volume data")
+					return strings.HasSuffix(r.managers.Status("new").Err, "db.1.old to stop: it still has volume data") ||
+						r.engine.State("new") == agent.ContainerRunning
 				})
 				s := r.managers.Status("new")
 				if r.engine.State("new") != agent.ContainerCreated || (s.Message == tasklife.NeedsStopFirst) != (tc.old == swarm.TaskStateRunning) {

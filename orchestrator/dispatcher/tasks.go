@@ -106,18 +106,21 @@ func (s *session) unfiltered(v *store.View, t *store.Task) bool {
 	return !t.Attached() && render.Live(t) && (s.cannotFilter.Load() && netpolicy.MustFilter(v, t) || s.cannotRoute.Load() && egress.Of(v, t) != "")
 }
 
-// byPriority returns the tasks in the order in which they get space for files in a message. Running
-// tasks come last, because their nodes hardly ever need the files again.
+// byPriority returns the tasks in the order in which they get space in a message. Those that have to stop come first, because a new task
+// waits for their data only if its node knows that. Running tasks come last, because their nodes hardly ever need the files again.
 func byPriority(v *store.View, tasks map[string]bool) []string {
-	var first, last []string
+	var stopping, others, running []string
 	for _, id := range slices.Sorted(maps.Keys(tasks)) {
-		if t := v.Task(id); t != nil && t.Status.State == swarm.TaskStateRunning {
-			last = append(last, id)
-		} else {
-			first = append(first, id)
+		switch t := v.Task(id); {
+		case t != nil && !tasklife.Ended(t) && (!tasklife.Wanted(t) || v.Service(t.ServiceID) == nil && !t.Attached()):
+			stopping = append(stopping, id)
+		case t != nil && t.Status.State == swarm.TaskStateRunning:
+			running = append(running, id)
+		default:
+			others = append(others, id)
 		}
 	}
-	return append(first, last...)
+	return slices.Concat(stopping, others, running)
 }
 
 // deferTasks marks tasks for the next message, because they did not fit into this one.

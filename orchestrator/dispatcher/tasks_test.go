@@ -63,6 +63,25 @@ func (n node) session(req protocol.SessionRequest, more func(protocol.Message) b
 	}
 }
 
+// A message may end after any task, and a node must not hear of a successor first.
+func TestStoppingTasksComeFirst(t *testing.T) {
+	w := newTestCluster(t)
+	w.Change(func(tx *store.Tx) {
+		old := dispatchertest.Task("old", "db", "n2", 20, swarm.TaskStateRunning)
+		old.DesiredState = swarm.TaskStateRemove
+		tx.Create(old)
+		tx.Create(dispatchertest.Task("kept", "db", "n2", 21, swarm.TaskStateRunning))
+		tx.Create(dispatchertest.Task("new", "db", "n2", 22, swarm.TaskStateAssigned))
+		tx.Create(dispatchertest.Task("renamed", "gone", "n2", 23, swarm.TaskStateRunning))
+	})
+	w.Change(func(tx *store.Tx) {
+		got := byPriority(tx.View, map[string]bool{"kept": true, "new": true, "old": true, "renamed": true})
+		if want := "old renamed new kept"; strings.Join(got, " ") != want {
+			t.Errorf("got %v, want %s", got, want)
+		}
+	})
+}
+
 // The secrets and configs of a node's tasks may be larger than a message, and nodes of earlier
 // versions must get them, too.
 func TestTasksWithLargeFiles(t *testing.T) {
