@@ -205,6 +205,22 @@ func TestRemovedManagerCannotReconnect(t *testing.T) {
 	}
 }
 
+func TestDemotedManagerReconnectsAsWorker(t *testing.T) {
+	t.Parallel()
+	all := newManagers(t, 3)
+	awaitWhole(t, all)
+	lost := all[2]
+	lost.stop()
+	all[0].change(lost, demote)
+	eventually.True(t, "it has no vote", func() bool { return len(all[0].Node().Manager.Members()) == 2 })
+	lost.expireCertificate(all[0])
+	lost.start()
+	lost.must(lost.Reconnect(t.Context(), report.ReconnectRequest{}))
+	if n := lost.Node(); n.Manager != nil || !n.Agent.Connected() {
+		t.Errorf("it runs as a %s, connected: %v", n.RunsAs(), n.Agent.Connected())
+	}
+}
+
 func TestReconnectRefusesTypos(t *testing.T) {
 	t.Parallel()
 	m := newManagers(t, 1)[0]

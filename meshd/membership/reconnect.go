@@ -27,12 +27,23 @@ func (m *Membership) Reconnect(ctx context.Context, r report.ReconnectRequest) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, node.ReconnectTimeout)
 	defer cancel()
+	for {
+		// A node that comes back may learn that it was demoted or removed. The result is known only after its restart.
+		err := m.reconnect(ctx, node.Readdress{Advertise: r.AdvertiseAddr, Data: r.DataPathAddr}, nodes)
+		restarts := errors.Is(err, node.ErrRoleChanged) || errors.Is(err, node.ErrMoved)
+		if !restarts || !tick.Sleep(ctx, ownPoll) {
+			return err
+		}
+	}
+}
+
+func (m *Membership) reconnect(ctx context.Context, to node.Readdress, nodes []netip.AddrPort) error {
 	for m.moving() { // a script may be quicker than the node
 		if !tick.Sleep(ctx, ownPoll) {
 			return errBusy
 		}
 	}
-	n, err := m.nodeAt(node.Readdress{Advertise: r.AdvertiseAddr, Data: r.DataPathAddr})
+	n, err := m.nodeAt(to)
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func (n *Node) Reconnect(ctx context.Context, nodes []netip.AddrPort) error {
 		return rpc.Errorf(errdefs.ErrUnavailable, "this machine no longer has the address of its node; name the new one: %s",
 			strings.Join(append([]string{report.Readdress(instead)}, hints...), " "))
 	}
-	accepted := func() bool { return n.connected() && !n.provisional.Load() }
+	accepted := func() bool { return n.connected() && !n.provisional.Load() && n.Keeper.Identity().Role == n.RunsAs() }
 	hopeful := found || len(n.others()) == 0 || n.connected()
 	for !accepted() || !n.listed.Load() {
 		switch ended, err := n.Ended(); {
