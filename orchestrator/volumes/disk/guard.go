@@ -31,6 +31,9 @@ func (n *Node) Admit(ctx context.Context, volumes []protocol.TaskVolume, startin
 		if err := n.checkArrived(ctx, v.Name); err != nil {
 			return err
 		}
+		if err := n.checkShare(ctx, v.Name); err != nil {
+			return err
+		}
 		if err := n.checkMark(ctx, v); err != nil {
 			return err
 		}
@@ -122,6 +125,7 @@ func (n *Node) remnant(ctx context.Context, name string) (bool, error) {
 func (n *Node) Report(ctx context.Context, all []protocol.Volume) (out protocol.VolumeReport, err error) {
 	out.Marked, out.Stamped = true, true
 	for _, v := range all {
+		v.Remote = v.Remote || n.sharedDir(ctx, v.Name) != "" // or the empty directory would be recorded as the data
 		if v.Mark, err = n.reportedMark(ctx, v); v.Mark != "" {
 			v.Written, err = n.stampOf(ctx, v.Name)
 		}

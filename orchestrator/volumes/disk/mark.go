@@ -95,6 +95,9 @@ func (n *Node) Mark(ctx context.Context, name string) mark.Mark {
 			return ""
 		}
 	}
+	if err := v.noteShare(); err != nil {
+		n.cfg.Logger.Warn("cannot record the network share of volume", "volume", name, "error", err)
+	}
 	v.noteUse()
 	return v.mark()
 }

@@ -3,11 +3,13 @@ package disk_test
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/containerd/errdefs"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
@@ -44,6 +46,45 @@ func TestOnlyTheMarkedVolumeIsUsed(t *testing.T) {
 			t.Errorf("report: %v, %v; want the mark %s", got, err, want)
 		}
 	}
+}
+
+// mountShare mounts a network file system whose server is down.
+func mountShare(t *testing.T, dir string) {
+	t.Helper()
+	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	if err == nil {
+		err = unix.Mount("nas:/export", dir, "fuse.sshfs", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fd))
+		must(t, unix.Close(fd))
+	}
+	if err != nil {
+		t.Skip("needs root and FUSE:", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+}
+
+func TestShareIsNotMounted(t *testing.T) {
+	m, ctx, dir := disktest.New(t), t.Context(), t.TempDir()
+	must(t, m.Engine.CreateVolume(ctx, "data", disk.Spec{Options: map[string]string{"type": "none", "o": "bind", "device": dir}}))
+	start := func() error {
+		defer m.Node.Mark(ctx, "data")
+		return m.Node.Admit(ctx, []protocol.TaskVolume{{Name: "data"}}, true)
+	}
+	wantRemote := func(want bool) {
+		t.Helper()
+		if got, err := m.Node.Report(ctx, []protocol.Volume{{Name: "data"}}); err != nil || got.Volumes[0].Remote != want {
+			t.Errorf("report: %+v, %v; want remote: %v", got, err, want)
+		}
+	}
+	for range 2 {
+		mountShare(t, dir)
+		must(t, start())
+		must(t, unix.Unmount(dir, unix.MNT_DETACH))
+		refused(t, "start without the share", start(), errdefs.ErrUnavailable)
+		wantRemote(true)
+	}
+	write(dir, "copied from the share")
+	must(t, start())
+	wantRemote(false)
 }
 
 func TestDiskReturnsAfterAnInstall(t *testing.T) {

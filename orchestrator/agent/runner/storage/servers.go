@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/database"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 func serverOf(c *container.Config) database.Server {
@@ -74,7 +75,7 @@ func (st *Store) observed(id string, s database.Server) database.Server {
 func (st *Store) sourcesOf(ctx context.Context, m container.MountPoint) (local, shared string, err error) {
 	switch {
 	case m.RW && m.Type == mount.TypeBind:
-		return m.Source, networkPath(m.Source), nil
+		return m.Source, disk.NetworkPath(m.Source), nil
 	case !m.RW || m.Type != mount.TypeVolume || volumes.Anonymous(m.Name):
 		return "", "", nil
 	}
@@ -85,10 +86,10 @@ func (st *Store) sourcesOf(ctx context.Context, m container.MountPoint) (local, 
 	switch plugin := m.Driver + ":" + m.Name; {
 	case m.Driver != "local":
 		return plugin, plugin, err
-	case isNetwork(v.Options):
+	case disk.IsNetwork(v.Options):
 		return m.Source, addr + device, err
 	case strings.Contains(v.Options["o"], "bind"):
-		return device, networkPath(device), err
+		return device, disk.NetworkPath(device), err
 	}
 	return m.Source, "", err
 }
@@ -100,20 +101,8 @@ func (st *Store) onOwnDisk(ctx context.Context, m container.MountPoint, pid int)
 	}
 	v, err := st.InspectVolume(ctx, m.Name)
 	return err == nil && v.Scope != "global" && slices.ContainsFunc(writableMounts(pid), func(at *mountinfo.Info) bool {
-		return at.Mountpoint == m.Destination && at.FSType != "fuse" && !isNetwork(map[string]string{"type": at.FSType})
+		return at.Mountpoint == m.Destination && at.FSType != "fuse" && !disk.IsNetwork(map[string]string{"type": at.FSType})
 	})
-}
-
-func isNetwork(options map[string]string) bool {
-	return !volumes.OnOwnDisk("local", options) && options["type"] != "tmpfs" && options["type"] != "ramfs"
-}
-
-// networkPath returns the server and the path of a directory on a network file system, or "" if it is on none.
-func networkPath(dir string) string {
-	if m := mountOf(dir); isNetwork(map[string]string{"type": m.FSType}) {
-		return path.Join(m.Source, m.Root, strings.TrimPrefix(dir, m.Mountpoint))
-	}
-	return ""
 }
 
 // Rivals implements agent.Writers.

@@ -16,7 +16,6 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/volume"
 	"github.com/moby/moby/client"
-	"github.com/moby/sys/mountinfo"
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
@@ -79,23 +78,12 @@ func onOwnDisk(v volume.Volume) bool {
 	if !strings.Contains(v.Options["o"], "bind") {
 		return true
 	}
-	options := map[string]string{"type": mountOf(dir).FSType}
+	options := map[string]string{"type": disk.MountOf(dir).FSType}
 	// A project has data in its own directories even if it is in memory, as below /tmp on Debian 13. A path such as /run/app has none.
 	if written := v.Labels[label.Directory]; written != "" && !filepath.IsAbs(written) {
-		return !isNetwork(options)
+		return !disk.IsNetwork(options)
 	}
 	return volumes.OnOwnDisk(v.Driver, options)
-}
-
-// mountOf returns the mount that has a directory.
-func mountOf(dir string) (nearest mountinfo.Info) {
-	mounts, _ := mountinfo.GetMounts(mountinfo.ParentsFilter(dir)) // without the table, the directory counts as local
-	for _, m := range mounts {
-		if below(dir, m.Mountpoint) && len(m.Mountpoint) >= len(nearest.Mountpoint) {
-			nearest = *m
-		}
-	}
-	return nearest
 }
 
 // DataRoot implements disk.Engine.
