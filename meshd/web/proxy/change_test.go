@@ -145,6 +145,20 @@ func TestUpdateLosesNoRequest(t *testing.T) {
 	t.Log(l.sent.Load(), "requests")
 }
 
+func TestTaskIsReplacedDuringLogin(t *testing.T) {
+	n := newNode(t)
+	var login web.Service
+	deploy := func(id string) {
+		n.serve(login, service("shop", "host=shop.example tls=off forward-auth=login", newMortal(t, id).Task))
+	}
+	login = service("login", "host=login.example tls=off auth-server=/verify",
+		task(t, "login", func(http.ResponseWriter, *http.Request) { deploy("new") }))
+	deploy("old")
+	if status, body, _ := n.get("http://shop.example/"); status != http.StatusOK {
+		t.Errorf("got %d %s", status, body)
+	}
+}
+
 // Changes of other routes do not disturb requests.
 func TestChangesOfRoutes(t *testing.T) {
 	n := newNode(t)

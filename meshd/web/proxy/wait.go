@@ -29,6 +29,9 @@ const (
 // a moment before it responds, but clients should not wait for tasks that never do.
 func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 	t := x.target
+	if x.view != x.proxy.view.Load() && slices.ContainsFunc(t.backends, func(b weighted) bool { return b.closed.Load() }) {
+		return x.follow() // tasks were replaced after the request was routed
+	}
 	since, pause := t.emptySince, waitTime
 	for _, b := range tried {
 		if pause = retryPause; t.sleep.Wait > 0 { // a task that has just woken is about to listen
