@@ -2,6 +2,7 @@ package loginproxy
 
 import (
 	"errors"
+	"hash/maphash"
 	"net/http"
 	"net/netip"
 	"os"
@@ -87,6 +88,12 @@ func TestLoginAttemptsAreLimited(t *testing.T) {
 func TestAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAttempts()
+		collide := func(x, y string) bool {
+			return maphash.String(a.seed, x)%limiters == maphash.String(a.seed, y)%limiters
+		}
+		for collide("ann", "cat") || collide("2001:db8::", "2001:db8:1::") { // they would share a limiter
+			a.seed = maphash.MakeSeed()
+		}
 		exhaust := func(addr, name string) (n int) {
 			for a.take(netip.MustParseAddr(addr), name) == 0 {
 				n++
