@@ -105,12 +105,15 @@ func SendWord(l net.Listener, word string) {
 
 // Call connects to a published port of a container, until the container sends word or ctx ends.
 func Call(ctx context.Context, addr netip.AddrPort, word string) error {
-	for {
-		err := callOnce(ctx, addr, word)
-		if err == nil || !tick.Sleep(ctx, tryPause) {
-			return err
+	err := callOnce(ctx, addr, word)
+	for err != nil && tick.Sleep(ctx, tryPause) {
+		next := callOnce(ctx, addr, word)
+		if end, limited := ctx.Deadline(); next != nil && limited && time.Until(end) <= 0 {
+			break // an attempt that was cut short would make a closed port look like a filtered one
 		}
+		err = next
 	}
+	return err
 }
 
 // callTime is the timeout of one attempt. It leaves time for a second one, since the first may be too early.
