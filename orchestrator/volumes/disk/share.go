@@ -35,11 +35,16 @@ func NetworkPath(dir string) string {
 func MountOf(dir string) (nearest mountinfo.Info) {
 	mounts, _ := mountinfo.GetMounts(mountinfo.ParentsFilter(dir)) // without the table, the directory counts as local
 	for _, m := range mounts {
-		if strings.HasPrefix(dir+"/", strings.TrimSuffix(m.Mountpoint, "/")+"/") && len(m.Mountpoint) >= len(nearest.Mountpoint) {
+		if Below(dir, m.Mountpoint) && len(m.Mountpoint) >= len(nearest.Mountpoint) {
 			nearest = *m
 		}
 	}
 	return nearest
+}
+
+// Below reports whether a path is parent, or below it.
+func Below(path, parent string) bool {
+	return parent != "" && (path == parent || strings.HasPrefix(path, strings.TrimSuffix(parent, "/")+"/"))
 }
 
 // noteShare writes shareFile, or removes it if the data has moved to a disk of this node.

@@ -40,7 +40,7 @@ func (st *Store) Database(ctx context.Context, id string) (agent.Database, error
 		if err != nil {
 			return out, err
 		}
-		out.OwnDisk = out.OwnDisk || below(out.Dir, m.Destination) && st.onOwnDisk(ctx, m, c.State.Pid)
+		out.OwnDisk = out.OwnDisk || disk.Below(out.Dir, m.Destination) && st.onOwnDisk(ctx, m, c.State.Pid)
 		target, below := path.Clean(m.Destination), ""
 		for _, asked := range c.HostConfig.Mounts {
 			if path.Clean(asked.Target) == target && asked.VolumeOptions != nil {

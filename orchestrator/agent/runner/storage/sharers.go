@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 // Sharers implements agent.Runner.
@@ -96,14 +97,9 @@ func sharedData(own, other []container.MountPoint) string {
 // within reports whether dir is the directory parent, or one below it. Single files and sockets do not count: they are configuration, or
 // made for several users.
 func within(dir, parent string) bool {
-	if !below(dir, parent) {
+	if !disk.Below(dir, parent) {
 		return false
 	}
 	info, err := os.Stat(dir)
 	return err != nil || info.IsDir()
-}
-
-// below reports whether a path is parent, or below it.
-func below(path, parent string) bool {
-	return parent != "" && (path == parent || strings.HasPrefix(path, strings.TrimSuffix(parent, "/")+"/"))
 }

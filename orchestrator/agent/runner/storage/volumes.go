@@ -169,7 +169,7 @@ func userOf(c container.Summary, name, dir string) (u disk.User, uses bool) {
 		u.Name = strings.TrimPrefix(c.Names[0], "/")
 	}
 	for _, m := range c.Mounts {
-		if named := m.Type == mount.TypeVolume && m.Name == name; named || m.Type == mount.TypeBind && below(m.Source, dir) {
+		if named := m.Type == mount.TypeVolume && m.Name == name; named || m.Type == mount.TypeBind && disk.Below(m.Source, dir) {
 			uses, u.Writes, u.Bound = true, u.Writes || m.RW, u.Bound && !named
 		}
 	}
