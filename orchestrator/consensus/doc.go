@@ -38,6 +38,7 @@
 // | goroutine            | owns                          | ends with          |
 // |----------------------|-------------------------------|--------------------|
 // | raft's own           | log, term, FSM calls          | Close              |
+// | Node.receive         | requests of peers to raft     | Close              |
 // | Node.watch           | readyTerm, subscriptions      | Close              |
 // | Node.observe         | the set of unreachable peers  | Close              |
 // | Node.compact         | snapshots of a large log      | Close              |

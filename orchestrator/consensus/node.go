@@ -98,7 +98,7 @@ type Node struct {
 	stop       chan struct{} // closed by Close
 	removed    chan struct{} // closed when raft has shut down by itself
 	once       sync.Once
-	workers    sync.WaitGroup // watch, observe, compact
+	workers    sync.WaitGroup // receive, watch, observe, compact
 	transferMu sync.Mutex     // held during a leadership transfer
 	callsMu    sync.Mutex     // makes sure that no call or request begins after stop is closed
 	calls      sync.WaitGroup // of spawn
@@ -138,7 +138,8 @@ func Open(cfg Config) (*Node, error) {
 		Timeout:         transportTimeout,
 		Logger:          n.conf.Logger,
 	})
-	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, redirector{voteRetrier{n.transport}, &n.stream.redirects})
+	in := inbox{redirector{voteRetrier{n.transport}, &n.stream.redirects}, make(chan raft.RPC)}
+	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, in)
 	if err == nil {
 		n.stream.open(n.raft)
 	}
@@ -147,6 +148,7 @@ func Open(cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("consensus: open %s: %w", cfg.Dir, err)
 	}
 	n.raft.RegisterObserver(raft.NewObserver(n.observed, false, isRelevant))
+	n.workers.Go(func() { n.receive(in) })
 	n.workers.Go(n.watch)
 	n.workers.Go(n.observe)
 	n.workers.Go(n.compact)
