@@ -125,7 +125,7 @@ func (n *Node) remnant(ctx context.Context, name string) (bool, error) {
 func (n *Node) Report(ctx context.Context, all []protocol.Volume) (out protocol.VolumeReport, err error) {
 	out.Marked, out.Stamped = true, true
 	for _, v := range all {
-		v.Remote = v.Remote || n.sharedDir(ctx, v.Name) != "" // or the empty directory would be recorded as the data
+		v.Remote = v.Remote || inode(n.shareNote(ctx, v.Name)) != 0 // or the empty directory would be recorded as the data
 		if v.Mark, err = n.reportedMark(ctx, v); v.Mark != "" {
 			v.Written, err = n.stampOf(ctx, v.Name)
 		}

@@ -85,6 +85,10 @@ func TestShareIsNotMounted(t *testing.T) {
 	write(dir, "copied from the share")
 	must(t, start())
 	wantRemote(false)
+
+	must(t, os.MkdirAll(filepath.Join(m.Engine.Root, "volumes", "data", "meshd-share", "unreadable"), 0o700))
+	refused(t, "start with an unreadable note", start(), errdefs.ErrUnavailable)
+	wantRemote(true)
 }
 
 func TestDiskReturnsAfterAnInstall(t *testing.T) {

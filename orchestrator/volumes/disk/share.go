@@ -59,16 +59,20 @@ func (v Volume) noteShare() error {
 	return nil
 }
 
-// sharedDir returns the content of shareFile, or "" if there is none.
-func (n *Node) sharedDir(ctx context.Context, name string) string {
+// shareNote returns the path of a volume's shareFile.
+func (n *Node) shareNote(ctx context.Context, name string) string {
 	root, _, _, _ := n.cfg.Engine.DataRoot(ctx) // the agent runs no task before it is known, and the IDs do not matter
-	dir, _ := os.ReadFile(filepath.Join(root, "volumes", name, shareFile))
-	return string(dir)
+	return filepath.Join(root, "volumes", name, shareFile)
 }
 
 // checkShare returns an error if the share of a volume is gone, unless files were put in its place.
 func (n *Node) checkShare(ctx context.Context, name string) error {
-	if dir := n.sharedDir(ctx, name); dir != "" && NetworkPath(dir) == "" && !hasFiles(dir+"/") { // the slash follows a link
+	file := n.shareNote(ctx, name)
+	noted, err := os.ReadFile(file)
+	if err != nil && inode(file) != 0 {
+		return unavailable("cannot check whether the network share of volume %s is mounted: %v", name, err)
+	}
+	if dir := string(noted); dir != "" && NetworkPath(dir) == "" && !hasFiles(dir+"/") { // the slash follows a link
 		return unavailable(`%s is empty, because its network share is not mounted: mount it; `+
 			`to start EMPTY, remove the service and run "meshctl volume rm %s"`, dir, name)
 	}
