@@ -34,7 +34,7 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 	out := &protocol.Tasks{Full: !s.started, Index: v.Index()}
 	sizes, total := render.NewSizes(s.acceptsParts), 0
 	var deferred []string
-	for _, id := range byPriority(v, p.tasks) {
+	for _, id := range s.byPriority(v, p.tasks) {
 		t, sent := v.Task(id), s.tasks[id]
 		if t == nil || t.NodeID != s.node || !render.Assigned(t) {
 			if s.countNetworks(sent.task, -1); sent.task != nil {
@@ -90,15 +90,19 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 	return out
 }
 
-// assignment returns a task as this node gets it. A node that has come back with an earlier version would run a fenced task without a
-// lease, or one with a policy without a filter. It is told to shut the task down, so that another node gets the replacement.
+// assignment returns a task as this node gets it.
 func (s *session) assignment(v *store.View, t *store.Task) protocol.Assignment {
 	a := render.Assignment(v, t)
-	unfenced := !s.fences && (a.Fenced || fence.Requested(a.Service.Labels))
-	if tasklife.Before(t.DesiredState, swarm.TaskStateShutdown) && (unfenced || s.unfiltered(v, t)) {
+	if tasklife.Before(t.DesiredState, swarm.TaskStateShutdown) && s.cannotRun(v, t) {
 		a.Task.DesiredState = swarm.TaskStateShutdown
 	}
 	return a
+}
+
+// cannotRun reports whether the node must shut a task down, so that another node gets the replacement. One that has come back with an
+// earlier version would run a fenced task without a lease, or one with a policy without a filter.
+func (s *session) cannotRun(v *store.View, t *store.Task) bool {
+	return !s.fences && (t.Fenced || fence.Requested(render.Assignment(v, t).Service.Labels)) || s.unfiltered(v, t)
 }
 
 // unfiltered reports whether a task has a policy or an outgoing address that this node cannot enforce. Attachments are refused instead.
@@ -108,11 +112,11 @@ func (s *session) unfiltered(v *store.View, t *store.Task) bool {
 
 // byPriority returns the tasks in the order in which they get space in a message. Those that have to stop come first, because a new task
 // waits for their data only if its node knows that. Running tasks come last, because their nodes hardly ever need the files again.
-func byPriority(v *store.View, tasks map[string]bool) []string {
+func (s *session) byPriority(v *store.View, tasks map[string]bool) []string {
 	var stopping, others, running []string
 	for _, id := range slices.Sorted(maps.Keys(tasks)) {
 		switch t := v.Task(id); {
-		case t != nil && !tasklife.Ended(t) && (!tasklife.Wanted(t) || v.Service(t.ServiceID) == nil && !t.Attached()):
+		case t != nil && !tasklife.Ended(t) && (!tasklife.Wanted(t) || v.Service(t.ServiceID) == nil && !t.Attached() || s.cannotRun(v, t)):
 			stopping = append(stopping, id)
 		case t != nil && t.Status.State == swarm.TaskStateRunning:
 			running = append(running, id)

@@ -73,10 +73,14 @@ func TestStoppingTasksComeFirst(t *testing.T) {
 		tx.Create(dispatchertest.Task("kept", "db", "n2", 21, swarm.TaskStateRunning))
 		tx.Create(dispatchertest.Task("new", "db", "n2", 22, swarm.TaskStateAssigned))
 		tx.Create(dispatchertest.Task("renamed", "gone", "n2", 23, swarm.TaskStateRunning))
+		fenced := dispatchertest.Task("fenced", "db", "n2", 24, swarm.TaskStateRunning)
+		fenced.Fenced = true
+		tx.Create(fenced)
 	})
 	w.Change(func(tx *store.Tx) {
-		got := byPriority(tx.View, map[string]bool{"kept": true, "new": true, "old": true, "renamed": true})
-		if want := "old renamed new kept"; strings.Join(got, " ") != want {
+		withoutLeases := &session{}
+		got := withoutLeases.byPriority(tx.View, map[string]bool{"fenced": true, "kept": true, "new": true, "old": true, "renamed": true})
+		if want := "fenced old renamed new kept"; strings.Join(got, " ") != want {
 			t.Errorf("got %v, want %s", got, want)
 		}
 	})
