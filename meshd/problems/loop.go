@@ -17,6 +17,9 @@ const (
 	// After a round, the loop rests for idleShare times as long as the judges took, within these limits.
 	minRest, maxRest = 500 * time.Millisecond, 10 * time.Second
 	idleShare        = 100
+	// settle is the time between a change and its round, in which the leader's other loops react. A state that lasts for a moment could
+	// otherwise close a problem, or list an effect before its cause.
+	settle = 250 * time.Millisecond
 	// askTimeout limits a judge that calls others, and askRetry is the pause after its failure.
 	askTimeout, askRetry = 3 * time.Second, 10 * time.Second
 	// takeover is how long a new leader closes none of the problems that it has inherited. Nodes have yet to report to it.
@@ -62,7 +65,10 @@ func NewLoop(s *store.Store, p store.Proposer, judges []judge.Judge, log *slog.L
 		due: map[scope]time.Time{}, findings: map[scope][]judge.Finding{},
 	}
 	for i := range judges {
-		l.touch = append(l.touch, func(key string) { l.due[scope{i, key}], l.changed = time.Time{}, true })
+		l.touch = append(l.touch, func(key string) {
+			l.due[scope{i, key}] = time.Time{}
+			l.noteChange()
+		})
 	}
 	return l
 }
@@ -85,8 +91,16 @@ func (l *Loop) Reset(v *store.View) {
 	}
 }
 
-func (l *Loop) touchFindings() {
+// noteChange asks for a round. Further changes do not postpone it.
+func (l *Loop) noteChange() {
+	if !l.changed && time.Until(l.rested) < settle {
+		l.rested = time.Now().Add(settle)
+	}
 	l.changed = true
+}
+
+func (l *Loop) touchFindings() {
+	l.noteChange()
 	for s := range l.findings {
 		l.due[s] = time.Time{}
 	}

@@ -46,6 +46,19 @@ func TestLaterCauseHidesNothing(t *testing.T) {
 	})
 }
 
+func TestPassingStateIsNoAllClear(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.node("n2", "down")
+		opened := r.after(time.Minute, "n2 is down")
+		r.node("n2", "ready")
+		r.after(50*time.Millisecond, "n2 is down")
+		r.node("n2", "down")
+		if p := r.after(time.Minute, "n2 is down"); !p.CreatedAt.Equal(opened.CreatedAt) {
+			r.Errorf("got %+v, want the same problem", p)
+		}
+	})
+}
+
 func TestMaintenanceOfANode(t *testing.T) {
 	withRig(t, func(r *rig) {
 		change(r, r.node("n2", "down"), func(n *store.Node) { n.Spec.Availability = "drain" })
