@@ -102,7 +102,9 @@ func (s *session) assignment(v *store.View, t *store.Task) protocol.Assignment {
 // cannotRun reports whether the node must shut a task down, so that another node gets the replacement. One that has come back with an
 // earlier version would run a fenced task without a lease, or one with a policy without a filter.
 func (s *session) cannotRun(v *store.View, t *store.Task) bool {
-	return !s.fences && (t.Fenced || fence.Requested(render.Assignment(v, t).Service.Labels)) || s.unfiltered(v, t)
+	service := v.Service(t.ServiceID)
+	unfenced := !s.fences && (t.Fenced || service != nil && fence.Requested(render.Annotations(service, t).Labels))
+	return unfenced || s.unfiltered(v, t)
 }
 
 // unfiltered reports whether a task has a policy or an outgoing address that this node cannot enforce. Attachments are refused instead.

@@ -26,10 +26,10 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 		out.Task.NetworksAttachments[i].Network = networkReference(a.Network)
 	}
 	if s := v.Service(t.ServiceID); s != nil {
-		out.ServiceName, out.Service = s.Spec.Name, s.Active().Annotations
+		out.ServiceName, out.Service = s.Spec.Name, Annotations(s, t)
 		out.Endpoint, out.Exclusive = withTaskPorts(s, t), exclusive(s)
 		if t.Hook() {
-			out.Service, out.Endpoint, out.Exclusive = s.Spec.Annotations, nil, false
+			out.Endpoint, out.Exclusive = nil, false
 		}
 	} else if t.ServiceID != "" && len(volumes.Writable(&out.Task.Spec)) > 0 {
 		// The leader stores this a moment later. By then, a task of the service's new name could have started on the same data.
@@ -61,6 +61,14 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	out.Reload = PendingReload(t)
 	out.Volumes = volumes.Assigned(v, t)
 	return out
+}
+
+// Annotations returns the name and labels of a service that apply to one of its tasks. A hook belongs to the version that waits for it.
+func Annotations(s *store.Service, t *store.Task) swarm.Annotations {
+	if t.Hook() {
+		return s.Spec.Annotations
+	}
+	return s.Active().Annotations
 }
 
 func exclusive(s *store.Service) bool { return len(volumes.Exclusive(s.Active())) > 0 }
