@@ -21,7 +21,7 @@ linters:
         - (github.com/hashicorp/raft.SnapshotSink).Cancel
     staticcheck:
       checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022]
-    lll: # test/lint.sh enables it for new lines
+    lll: # test/run/lint.sh enables it for new lines
       line-length: 140
     exhaustive:
       default-signifies-exhaustive: true
@@ -35,7 +35,7 @@ linters:
           msg: return the error; only mains end the process
     depguard:
       rules:
-        # test/arch keeps the rules between our own folders; these are the habits.
+        # test/suites/arch keeps the rules between our own folders; these are the habits.
         errors:
           deny:
             - pkg: github.com/pkg/errors
@@ -57,7 +57,7 @@ linters:
         linters: [forbidigo]
         text: time\.Sleep
       # It uses what the first release had, on purpose.
-      - path: ^test/compat/
+      - path: ^test/suites/compat/
         linters: [staticcheck]
         text: SA1019
       # It has moved into net/http; the connections between nodes have yet to follow.

@@ -39,7 +39,7 @@ packages: go-is-there ## the packages and archives, in dist/
 	@cmd/packaging/build.sh $(ARCH)
 
 release: build/release/cyclonedx-gomod ## the same with all that a download page needs; RELEASE_KEY=FILE signs it
-	@test/setup.sh release
+	@test/tools/setup.sh release
 	@cmd/packaging/release.sh $(ARCH)
 
 build/release/cyclonedx-gomod: | go-is-there
@@ -48,18 +48,18 @@ build/release/cyclonedx-gomod: | go-is-there
 # The same source gives the same image ID.
 sample: go-is-there
 	@echo "building the sample image, build/sample.tar"
-	@go build -buildvcs=false -ldflags='-s -w -buildid=' -o bin/sample ./test/sample
-	@go run ./test/sample/image bin/sample build/sample.tar
+	@go build -buildvcs=false -ldflags='-s -w -buildid=' -o bin/sample ./test/programs/sample
+	@go run ./test/programs/sample/image bin/sample build/sample.tar
 
 # The voting app's images, examples/voting: its programs, and Redis and PostgreSQL from this distribution's packages.
 voting-images: build/voting/app.tar build/voting/databases.tar
 
-build/voting/app.tar: $(wildcard examples/voting/*.go) examples/voting/go.sum examples/voting/images.sh test/images.sh | go-is-there
+build/voting/app.tar: $(wildcard examples/voting/*.go) examples/voting/go.sum examples/voting/images.sh test/tools/images.sh | go-is-there
 	@echo "building the voting app's image, $@"
 	@go build -C examples/voting -buildvcs=false -ldflags='-s -w -buildid=' -o ../../bin/voting .
 	@examples/voting/images.sh app bin/voting $@
 
-build/voting/databases.tar: examples/voting/images.sh examples/voting/postgres.sh test/images.sh test/unpack.sh | go-is-there
+build/voting/databases.tar: examples/voting/images.sh examples/voting/postgres.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@echo "making images of Redis and PostgreSQL, $@ (the first time takes a minute or two)"
 	@examples/voting/images.sh databases $@
 
@@ -67,39 +67,39 @@ build/voting/databases.tar: examples/voting/images.sh examples/voting/postgres.s
 .PHONY: guestbook-images
 guestbook-images: build/guestbook/bases.tar
 
-build/guestbook/bases.tar: test/demo/bases.sh examples/voting/postgres.sh test/images.sh test/unpack.sh | go-is-there
+build/guestbook/bases.tar: test/demo/bases.sh examples/voting/postgres.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@echo "making images of Python and PostgreSQL, $@"
 	@test/demo/bases.sh $@
 
 setup:
-	@test/setup.sh lab tests
+	@test/tools/setup.sh lab tests
 
 check: go-is-there ## in three minutes: compile everything, and lint and test the changed packages
-	@test/check.sh
+	@test/run/check.sh
 
 lint: build/lint/golangci-lint build/lint/actionlint build/clang/clang-14 ## formatting, vet, golangci-lint, actionlint and the generated eBPF objects
-	@CI=1 test/lint.sh
+	@CI=1 test/run/lint.sh
 
 test: go-is-there ## the tests; STEP=name runs one step, and STEP=help lists them
-	@test/run.sh $(STEP)
+	@test/run/test.sh $(STEP)
 
 test-long: go-is-there ## everything else, before a release; it resumes, and takes STEP too
-	@test/long.sh $(STEP)
+	@test/run/long.sh $(STEP)
 
 fuzz: go-is-there restic ## each fuzzer for two minutes; FUZZ=dns and FUZZTIME=10s narrow that
-	@test/fuzz.sh
+	@test/run/fuzz.sh
 
 vulncheck: go-is-there ## known vulnerabilities that this code can reach; needs the public database
-	@test/vulncheck/run.sh
+	@test/suites/vulncheck/run.sh
 
 generate: go-is-there build/clang/clang-14 ## compile the eBPF programs; go build does not need clang
 	go generate ./...
 
 pictures: setup build ## take the screenshots in docs/images again
-	@test/setup.sh browser
-	MESHD_PICTURES=1 go test -count=1 ./test/dashboard
+	@test/tools/setup.sh browser
+	MESHD_PICTURES=1 go test -count=1 ./test/suites/dashboard
 
-include test/tools.mk test/bench/bench.mk
+include test/tools/tools.mk test/bench/bench.mk
 
 go-is-there:
 	@command -v go >/dev/null || { echo "Go is missing: https://go.dev/doc/install (the version that go.mod names, or later)" >&2; exit 1; }

@@ -14,7 +14,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // isFree reports whether an address can be bound over UDP and TCP.

@@ -3,7 +3,7 @@ package dns
 import (
 	"testing"
 
-	"github.com/meshd/meshd/test/example"
+	"github.com/meshd/meshd/test/support/example"
 )
 
 func TestMain(m *testing.M) {

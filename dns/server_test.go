@@ -17,7 +17,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // freePort returns a loopback address whose port is free over UDP and TCP. The IP address is

@@ -10,7 +10,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
-	"github.com/meshd/meshd/test/fields"
+	"github.com/meshd/meshd/test/support/fields"
 )
 
 func addrs(s ...string) []netip.Addr {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/meshd/meshd/test/fields"
+	"github.com/meshd/meshd/test/support/fields"
 )
 
 func addrs(s ...string) []netip.Addr {

@@ -18,7 +18,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/consensus"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 var (

@@ -19,7 +19,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // simInboxes has an inbox for each URL.

@@ -18,7 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 var (
@@ -27,7 +27,7 @@ var (
 )
 
 // operator makes everyday mistakes with a stack (sim_stack_test.go) on three workers with real files (sim_host_test.go). The checks are in
-// sim_ledger_test.go. There are no backups, because restic cannot run in virtual time; test/apps has them.
+// sim_ledger_test.go. There are no backups, because restic cannot run in virtual time; test/suites/apps has them.
 type operator struct {
 	dataCluster
 	socket *simSocket

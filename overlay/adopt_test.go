@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/test/eventually"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // stream sends small datagrams from one container to another's echo server until stopped, and counts those

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // A container must not fill the node's neighbour table, which all devices share, by ARP requests from invented

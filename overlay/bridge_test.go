@@ -12,7 +12,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/bridge"
 	"github.com/meshd/meshd/overlay/object"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // restart restarts a node's process with another environment.

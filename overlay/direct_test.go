@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/probe"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 func TestWantDirect(t *testing.T) {

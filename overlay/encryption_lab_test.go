@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/overlay/overlaytest"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // encryptedLab returns a lab whose user networks are encrypted.
@@ -128,7 +128,7 @@ func TestEncryptedNetworks(t *testing.T) {
 	}
 }
 
-// This test is short, for runs on other kernels (test/vm/tests). It uses the kernel's own WireGuard if there is one.
+// This test is short, for runs on other kernels (test/programs/vm/tests). It uses the kernel's own WireGuard if there is one.
 func TestKernelWireGuard(t *testing.T) {
 	l := encryptedLab(t, false, 2)
 	a := l.nodes[0].container().process().join(userNetwork(1), "10.0.1.2", "fd00:0:0:1::2")

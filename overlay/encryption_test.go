@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/wireguard"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // wireGuardPeer returns a peer with keys of the given epochs.

@@ -3,7 +3,7 @@ package overlay
 import (
 	"testing"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // direct reports whether a ping and its answer bypassed the tunnel.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // outside returns addresses that a container on internal networks must not reach: those of machines outside,

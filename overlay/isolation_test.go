@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // tunnelled returns the payload of a tunnel's packet (RFC 7348): a frame with a datagram, on a network.

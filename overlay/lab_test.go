@@ -30,8 +30,8 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/overlaytest"
 	"github.com/meshd/meshd/overlay/wireguard"
-	"github.com/meshd/meshd/test/eventually"
-	"github.com/meshd/meshd/test/example"
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/example"
 )
 
 // The test binary is also the node daemon. With this variable set it serves commands from its standard input,

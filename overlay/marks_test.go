@@ -8,7 +8,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/overlay/object"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 func peersOf(addrs []netip.Addr) (out []Peer) {

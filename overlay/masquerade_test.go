@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // iptables runs a command in the node's namespace, and returns its output.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 func TestInnerMTU(t *testing.T) {

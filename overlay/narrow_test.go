@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // All containers of a node have the MTU of its narrowest path to another node. Routers report it by ICMP, and

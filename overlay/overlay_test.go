@@ -19,7 +19,7 @@ import (
 	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/probe"
 	"github.com/meshd/meshd/overlay/wireguard"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // fakeKernel has objects in memory, and can reject changes.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // repetitions are left to the long run. Each repeats the checks of a sibling in a setup that other tests cover.

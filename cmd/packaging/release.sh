@@ -53,7 +53,7 @@ notices() {
 image() {
 	local deb=$1 root=$work/root oci=$work/oci:meshctl name version package
 	name=$(basename "$deb" .deb) version=$(dpkg-deb -f "$deb" Version | tr -c '[:alnum:].\n' -)
-	test/unpack.sh "$root" busybox-static ca-certificates
+	test/tools/unpack.sh "$root" busybox-static ca-certificates
 	"$root/bin/busybox" --list | grep -vx busybox | xargs -I{} ln -s busybox "$root/bin/{}"
 	awk 1 "$root"/usr/share/ca-certificates/mozilla/* | install -D -m 644 /dev/stdin "$root/etc/ssl/certs/ca-certificates.crt"
 	install "$work/programs/$name.deb/meshctl" "$root/bin"

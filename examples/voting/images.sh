@@ -6,7 +6,7 @@
 #	images.sh databases OUTPUT.tar
 set -euo pipefail
 here=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
-. "$here/../../test/images.sh"
+. "$here/../../test/tools/images.sh"
 
 app() {
 	mkdir "$work/app"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // Clients keep their affinity after an attacker has sent SYNs from more forged addresses than the table can hold.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // forwarded plus the slot number is what the stubs for the overlay's forwarding programs return.

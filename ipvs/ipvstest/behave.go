@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // Rig is a Balancer with a client that connects to one VIP, and backends that identify themselves.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/test/fields"
+	"github.com/meshd/meshd/test/support/fields"
 )
 
 func TestServicesAreTranslated(t *testing.T) {

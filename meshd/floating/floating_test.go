@@ -22,7 +22,7 @@ import (
 	"github.com/meshd/meshd/overlay/floating/announce"
 	"github.com/meshd/meshd/overlay/floating/elect"
 	"github.com/meshd/meshd/overlay/floating/hook"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // parts stands in for the data plane and the Carrier.

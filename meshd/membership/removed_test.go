@@ -33,7 +33,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/wireguard"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // testMachine is a machine with a loopback address of its own. Its daemon can be restarted.

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/notify/send"
 	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 var errDown = errors.New("down \xff")

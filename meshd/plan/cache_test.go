@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/fields"
+	"github.com/meshd/meshd/test/support/fields"
 )
 
 // TestCompilerMatchesCompile applies random changes to networks, nodes and their liveness. After each one,

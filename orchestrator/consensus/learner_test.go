@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // A manager that does not fetch the log gets no vote and does not count for the quorum. It gets

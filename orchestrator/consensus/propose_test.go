@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // An entry that cannot be decoded would halt every manager, and halt it again after each restart.

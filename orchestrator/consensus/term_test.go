@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 func TestTermProposerStopsAfterItsTerm(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // newAttachTestCluster returns a testCluster with a running allocator and two attachable networks.

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 func TestNetworksOfNodes(t *testing.T) {

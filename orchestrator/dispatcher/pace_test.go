@@ -21,8 +21,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
-	"github.com/meshd/meshd/test/eventually"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // A node may change the status of its tasks often, but every change is written to the raft log.

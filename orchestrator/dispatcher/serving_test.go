@@ -8,7 +8,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 func TestServingWaitsForEverySubscriber(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/eventually"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // limit is the timeout of every wait. Machines that run tests are slow and shared. In a large cluster, the

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/probe"
+	"github.com/meshd/meshd/test/support/probe"
 )
 
 const (

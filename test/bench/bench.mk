@@ -5,7 +5,7 @@
 # bench, bench-net and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
 BASE ?= $(shell cat test/last-release)
 ROUNDS ?= 8
-COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test/build-revision.sh '$(BASE)'),$(error cannot build $(BASE)))")
+COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test/tools/build-revision.sh '$(BASE)'),$(error cannot build $(BASE)))")
 
 bench: setup build ## the start of tasks, against the last release
 	go run ./test/bench $(COMPARE) create
@@ -31,7 +31,7 @@ bench-failover: setup build build/bench/keepalived.tar ## the pauses after power
 bench-steady: setup build build/bench/keepalived.tar ## false moves of a floating address under load
 	go run ./test/bench -rounds 60 steady
 
-build/bench/keepalived.tar: test/bench/keepalived-image.sh test/images.sh test/unpack.sh | go-is-there
+build/bench/keepalived.tar: test/bench/keepalived-image.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@test/bench/keepalived-image.sh $@
 
 # Compares services and the network on Docker Swarm and on meshd. The parts that need IPVS then run in a virtual machine whose kernel has it.
@@ -62,21 +62,21 @@ bench-devices: setup build engine build/wireguard/usr/bin/wg-quick ## the tunnel
 
 .PHONY: bench-logs
 bench-logs: setup ## a search of kept logs, against zstd and grep
-	@test/setup.sh zstd
+	@test/tools/setup.sh zstd
 	go test ./orchestrator/logs/kept -run '^$$' -bench Search -benchtime 5x
 
 # Moves and backups of volumes beside rsync and restic. It needs 20 GB of disk.
 bench-volumes: setup build build/apps/databases.tar build/bench/rsync.tar ## moves and backups, against rsync and restic
-	@test/setup.sh rsync
+	@test/tools/setup.sh rsync
 	go run ./test/bench -rounds 3 volumes
 
-build/bench/rsync.tar: test/bench/rsync-image.sh test/images.sh test/unpack.sh | go-is-there
+build/bench/rsync.tar: test/bench/rsync-image.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@test/bench/rsync-image.sh $@
 
 # The HTTP proxy beside Traefik, Caddy, nginx and HAProxy.
 bench-http: setup build ## the HTTP proxy against others
 	@test/bench/http/setup.sh
-	go run ./test/bench/http $(if $(BASE),-base "$(shell PATH="$(PATH)" test/build-revision.sh '$(BASE)')/meshd-http") $(ARGS)
+	go run ./test/bench/http $(if $(BASE),-base "$(shell PATH="$(PATH)" test/tools/build-revision.sh '$(BASE)')/meshd-http") $(ARGS)
 
 bench-dns: setup build ## the resolver against others
 	@test/bench/dns/setup.sh
@@ -84,8 +84,8 @@ bench-dns: setup build ## the resolver against others
 
 # A thousand simulated nodes under three real managers: some minutes, 2 GB of memory. ARGS="-nodes 100 -services 90 -large 1000" makes it smaller.
 bench-scale: go-is-there ## a thousand simulated nodes
-	go run ./test/scale $(ARGS)
+	go run ./test/bench/scale $(ARGS)
 
 bench-compose: tools ## meshctl compose against Docker Compose and stack deploy
-	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/compose -run '^$$' -bench Serving -benchtime $(ROUNDS)x
-	@test/docs/lab.sh -- "$(CURDIR)/test/compose/bench.sh"
+	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/suites/compose -run '^$$' -bench Serving -benchtime $(ROUNDS)x
+	@test/suites/docs/lab.sh -- "$(CURDIR)/test/suites/compose/bench.sh"

@@ -14,7 +14,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/probe"
+	"github.com/meshd/meshd/test/support/probe"
 )
 
 const (

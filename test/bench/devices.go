@@ -27,7 +27,7 @@ printf '[Interface]\nPrivateKey=%s\nAddress=192.168.99.2\n[Peer]\nPublicKey=%s\n
 
 const tunnelRow = "tunnel with"
 
-// deviceBench has a laptop behind NAT, with the PID of test/laptop.sh, that enters at a floating address.
+// deviceBench has a laptop behind NAT, with the PID of test/programs/laptop.sh, that enters at a floating address.
 type deviceBench struct {
 	script
 	laptop string
@@ -38,7 +38,7 @@ func benchDevices(ctx context.Context, l *lab.Lab, o netOptions) (err error) {
 	if b.netBench, err = newNetBench(ctx, l, o, nil); err != nil {
 		return err
 	}
-	cmd := exec.Command("test/laptop.sh", l.Name(), "1")
+	cmd := exec.Command("test/programs/laptop.sh", l.Name(), "1")
 	in, _ := cmd.StdinPipe() // they fail only after the start
 	out, _ := cmd.StdoutPipe()
 	b.step(cmd.Start)

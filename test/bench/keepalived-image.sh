@@ -3,7 +3,7 @@
 #
 #	keepalived-image.sh OUTPUT.tar
 set -euo pipefail
-. "$(dirname "${BASH_SOURCE[0]}")/../images.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/../tools/images.sh"
 
 unneeded=${unneeded/"libperl.*|"/} # its library for SNMP links to Perl
 root "$work/keepalived" keepalived

@@ -24,7 +24,7 @@
 //	                taken over
 //	bench primary   from the promotion of a database to the first write, against
 //	                HAProxy; and pgbench through its name, against its address
-//	bench scale     the managers' memory and processor time in test/scale, against
+//	bench scale     the managers' memory and processor time in test/bench/scale, against
 //	                the base; further arguments go to that program
 //	bench sleep     a wake against docker start, a step in load, and the cost of
 //	                services that sleep or could
@@ -52,7 +52,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/overlay/wireguard"
-	"github.com/meshd/meshd/test/labname"
+	"github.com/meshd/meshd/test/support/labname"
 )
 
 func main() {

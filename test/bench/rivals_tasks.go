@@ -12,7 +12,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
-	"github.com/meshd/meshd/test/probe"
+	"github.com/meshd/meshd/test/support/probe"
 )
 
 const (

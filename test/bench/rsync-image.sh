@@ -3,7 +3,7 @@
 #
 #	rsync-image.sh OUTPUT.tar
 set -euo pipefail
-. "$(dirname "${BASH_SOURCE[0]}")/../images.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/../tools/images.sh"
 
 root "$work/rsync" rsync openssh-server
 echo 'sshd:x:72:72::/run/sshd:/bin/false' >>"$work/rsync/etc/passwd"

@@ -12,7 +12,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/labname"
+	"github.com/meshd/meshd/test/support/labname"
 )
 
 // besideSwarm starts two containers on an overlay network of Docker Swarm, on two nodes, and returns the path between them. Virtual addresses

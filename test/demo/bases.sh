@@ -6,7 +6,7 @@
 set -euo pipefail
 output=$(realpath -m "${1:?usage: bases.sh OUTPUT.tar}")
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-. test/images.sh
+. test/tools/images.sh
 path='"PATH=/usr/sbin:/usr/bin:/sbin:/bin:/usr/lib/postgresql/bin"'
 
 postgres_root "$work/postgres"

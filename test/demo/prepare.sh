@@ -22,7 +22,7 @@ progress() {
 
 # Go downloads as many modules at once as it has processors.
 download() {
-	GOMAXPROCS=16 go list -deps "${programs[@]}" ./test/sample/... >/dev/null &&
+	GOMAXPROCS=16 go list -deps "${programs[@]}" ./test/programs/sample/... >/dev/null &&
 		go list -C examples/voting -deps . >/dev/null
 }
 
@@ -43,7 +43,7 @@ set +m
 trap 'kill -- -$! 2>/dev/null || true' EXIT
 groups=(lab)
 [[ -e build/voting/databases.tar && -e build/guestbook/bases.tar ]] || groups+=(images)
-test/setup.sh "${groups[@]}"
+test/tools/setup.sh "${groups[@]}"
 make -s guestbook-images
 wait $!
 say "Programs and images are ready"

@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // Labels from files are the same as those of compose-go.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/schema"
 
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // Keys of nested objects have an effect or are reported, too.

@@ -11,7 +11,7 @@ import (
 	dockerloader "github.com/docker/cli/cli/compose/loader"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 func awkwardTexts(n int) []string {

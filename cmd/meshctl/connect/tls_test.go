@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// test/issuers logs in through a proxy, and uses the credential through it.
+// test/suites/issuers logs in through a proxy, and uses the credential through it.
 func TestTunnel(t *testing.T) {
 	ctx, giveUp := context.WithCancel(t.Context())
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -19,7 +19,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // TestMain contains four programs: the tests, a node's init, a substitute for meshd that only
@@ -268,7 +268,7 @@ func TestKillStopAndStart(t *testing.T) {
 func sampleImage(t *testing.T) string {
 	t.Helper()
 	program, image := filepath.Join(t.TempDir(), "sample"), filepath.Join(t.TempDir(), "sample.tar")
-	for _, args := range [][]string{{"build", "-o", program, "../../../test/sample"}, {"run", "../../../test/sample/image", program, image}} {
+	for _, args := range [][]string{{"build", "-o", program, "../../../test/programs/sample"}, {"run", "../../../test/programs/sample/image", program, image}} {
 		cmd := exec.Command("go", args...)
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {

@@ -75,7 +75,7 @@ const (
 	never = 1 << 20
 )
 
-// scripted is an API in virtual time, for waits that are too long for test/e2e.
+// scripted is an API in virtual time, for waits that are too long for test/suites/e2e.
 type scripted struct {
 	began    time.Time
 	services map[string]func(*scene)

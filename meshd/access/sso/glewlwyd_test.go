@@ -22,7 +22,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 var glewlwyd = flag.String("glewlwyd", "", "the directory in which Glewlwyd is unpacked")

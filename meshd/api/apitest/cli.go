@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/built"
+	"github.com/meshd/meshd/test/support/built"
 )
 
 // CLI runs one of Docker's own clients against the server.

@@ -21,7 +21,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/demand"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sys/unix"

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // daemonCommand is the first argument with which this program runs as a daemon that systemd has started.

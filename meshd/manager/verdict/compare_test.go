@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/leader/services"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // scenario is a stop-first update. Client 0 is the one that provokes errors.

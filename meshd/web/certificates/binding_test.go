@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // A CA that requires external account binding issues a certificate with the right key only. No key gets into the log.

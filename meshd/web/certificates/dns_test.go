@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // A wildcard certificate is ordered with a DNS-01 challenge, and the record is removed afterwards.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 var day = flag.Duration("certificates.day", 0, "run TestYear with days of this length, such as 500ms")

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 const request = "GET / HTTP/1.1\r\nHost: a.example\r\n\r\n"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 const deadline = 30 * time.Second

@@ -20,8 +20,8 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/measure"
-	"github.com/meshd/meshd/test/eventually"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 type grpcTask struct {

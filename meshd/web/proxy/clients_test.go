@@ -19,7 +19,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 func proxyInProcess(t *testing.T) *Proxy {

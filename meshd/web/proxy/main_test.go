@@ -26,7 +26,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 	"github.com/meshd/meshd/meshd/web/storage"
 	"github.com/meshd/meshd/meshd/web/storage/message"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // The tests run this program again with proxyCommand, so that the proxy is a separate process.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // stagingVariable has the URLs of a CA and of its staging CA, which a proxy process then treats like those of Let's Encrypt.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // raw sends text on a new connection, and returns the status and body of the response.

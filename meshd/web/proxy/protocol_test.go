@@ -22,7 +22,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // HTTP/1.1, HTTP/2 and HTTP/3 reach the same service.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/recent"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 func TestVerdictSeesFailedCalls(t *testing.T) {

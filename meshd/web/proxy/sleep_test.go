@@ -15,7 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/launch"
 	"github.com/meshd/meshd/meshd/web/storage/message"
 	"github.com/meshd/meshd/meshd/web/storage/server"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // awaitWake opens the socket of meshd, and waits until the proxy asks for a service.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 func TestStickySessions(t *testing.T) {

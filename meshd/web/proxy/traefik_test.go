@@ -18,7 +18,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/traefik"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 var traefikProgram = flag.String("traefik.compare", "", "the Traefik program that has to give the responses of testdata/traefik.txt too")

@@ -17,7 +17,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 var vips = []netip.AddrPort{netip.MustParseAddrPort("10.0.1.2:80"), netip.MustParseAddrPort("[fd01::2]:80")}

@@ -15,8 +15,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/containerspec"
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/test/eventually"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 const testLimit = 30 * time.Second

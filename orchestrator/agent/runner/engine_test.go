@@ -18,8 +18,8 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
-	"github.com/meshd/meshd/test/eventually"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // testEngine is a Docker Engine for the tests, without networking.

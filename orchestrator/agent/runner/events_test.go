@@ -15,7 +15,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/overlay/attach/netopt"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // The engine is replaced by a newer one that no longer supports the old API version, and then

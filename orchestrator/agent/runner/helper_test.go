@@ -12,7 +12,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // testHelper checks that nothing remains of a helper after it or its process has ended.

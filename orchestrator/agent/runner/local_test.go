@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent/runner/networks"
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // testLocalNetworks checks that node-local networks combine the settings of the cluster and

@@ -22,7 +22,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // TestEngine uses one engine for all tests, because starting an engine takes longer than the

@@ -22,8 +22,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
-	"github.com/meshd/meshd/test/eventually"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // sleepRig is a real agent with one task of a service that sleeps.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
-	"github.com/meshd/meshd/test/built"
+	"github.com/meshd/meshd/test/support/built"
 )
 
 // Bucket starts an S3 server and returns a folder in one of its buckets. `make tools` builds the server.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/label/elastic"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // In the model, a task works on up to 30 requests at a time, each for 0.2 s. Further ones wait for at most 30 s.

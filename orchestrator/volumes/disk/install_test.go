@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 var loopDevices = flag.Bool("disk.loop", false, "use loop devices, which lose unsynced data in a power cut and can run full; needs root")

@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/floating/elect"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // rig is a gateway with a bridge, and two nodes on it.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 func install(t *testing.T, mode os.FileMode, script string) Dir {

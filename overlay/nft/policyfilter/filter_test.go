@@ -19,7 +19,7 @@ import (
 	"github.com/meshd/meshd/overlay/policy"
 )
 
-// Package test/dataplane compares the filter with policy.Decide.
+// Package test/suites/dataplane compares the filter with policy.Decide.
 
 func must(t testing.TB, err error) {
 	t.Helper()

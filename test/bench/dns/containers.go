@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/labname"
+	"github.com/meshd/meshd/test/support/labname"
 )
 
 const (

@@ -11,7 +11,7 @@ if [ ${#missing[@]} -gt 0 ]; then
 	DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends "${missing[@]}" </dev/null >/dev/null
 fi
 # Not installed, since their services would take port 80.
-[ -x build/bench/debian/usr/sbin/haproxy ] || test/suite.sh bookworm test/unpack.sh build/bench/debian haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 nginx libpcre2-8-0 || echo "setup: no HAProxy and nginx"
+[ -x build/bench/debian/usr/sbin/haproxy ] || test/tools/suite.sh bookworm test/tools/unpack.sh build/bench/debian haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 nginx libpcre2-8-0 || echo "setup: no HAProxy and nginx"
 [ -x build/bench/caddy ] || GOBIN=$PWD/build/bench CGO_ENABLED=0 go install "github.com/caddyserver/caddy/v2/cmd/caddy@$caddy" || echo "setup: no Caddy"
 if [ ! -x build/bench/conda/bin/traefik ]; then
 	if ! command -v micromamba >/dev/null || ! micromamba create -q -y -p build/bench/conda -c conda-forge traefik >/dev/null; then

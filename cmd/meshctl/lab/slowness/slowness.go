@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Variable is the environment variable with the factor, an integer. test/vm sets it. Without it,
+// Variable is the environment variable with the factor, an integer. test/programs/vm sets it. Without it,
 // time limits are not changed.
 const Variable = "MESHD_TEST_SLOWNESS"
 

@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/fields"
+	"github.com/meshd/meshd/test/support/fields"
 )
 
 // service returns a service with ports and labels, as in "80 publish=lo", or nil for "-".

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // TestMain also plays the process that pauses, and a meshd that never ends its pause.

@@ -19,8 +19,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/disk/disktest"
 	"github.com/meshd/meshd/orchestrator/volumes/mirror"
-	"github.com/meshd/meshd/test/eventually"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // rig is a node with the real restic, a repository in a folder, and the volumes a and b. Tests play the containers in its hooks.

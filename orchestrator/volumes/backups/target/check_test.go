@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/filestore/filestoretest"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 func TestLifeInFolder(t *testing.T) {

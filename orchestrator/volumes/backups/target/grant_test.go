@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 func contents(dir string) map[string]string {

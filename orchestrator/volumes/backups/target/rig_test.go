@@ -20,7 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/transport/bulk"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/restic/restictest"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
-	"github.com/meshd/meshd/test/long"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 const (

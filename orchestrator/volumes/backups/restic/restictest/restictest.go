@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/orchestrator/volumes/backups/restic"
-	"github.com/meshd/meshd/test/built"
+	"github.com/meshd/meshd/test/support/built"
 )
 
 // Program returns the restic that `make restic` builds, or skips the test.

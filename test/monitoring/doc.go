@@ -1,2 +1,0 @@
-// Package monitoring tests the files of deploy/monitoring with Prometheus' own tools and with Grafana's schema. test/e2e runs them in a lab.
-package monitoring

@@ -1,0 +1,193 @@
+#!/usr/bin/env bash
+# Runs all that CI leaves out, which takes most of a day on an idle machine. It goes on after a failure, and build/long keeps the logs and the results.
+#   long.sh            the steps that have not passed on this revision; with RESUME=1, on any revision
+#   long.sh STEP...    only these, whatever their last result; "help" lists them. $ARGS goes to go test
+set -uo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+script=test/run/long.sh results=build/long limit=3h
+. test/run/steps.sh
+export MESHD_TEST_LONG=1
+
+need() { make --no-print-directory "$@"; }
+e2e() { tests ./test/suites/e2e -v -parallel 1 -run "^Test($1)\$" "${@:2}"; }
+
+# measure runs a benchmark with the garbage collection that users have, instead of that of steps.sh.
+measure() { GOGC=100 "$@"; }
+
+# conda PROGRAM DIRECTORY prints the path of a program from conda-forge.
+conda() {
+	[ -x "$2/bin/$1" ] || micromamba create -q -y -p "$PWD/$2" -c conda-forge "$1" >&2 || return
+	echo "$PWD/$2/bin/$1"
+}
+
+# all guides of the manual, or those in PAGES
+step_guides() { test/suites/docs/lab.sh ${PAGES:-}; }
+# all packages without labs, with their repetitions
+step_units() {
+	need bin/vm
+	tests -p "$(nproc)" $(without_labs ./...)
+}
+# all end-to-end tests with their repetitions, and upgrades from earlier releases
+step_e2e() { tests -p 1 -parallel 2 ./test/suites/e2e/... ./test/suites/dashboard ./test/suites/migration; }
+# clusters on Engine 20.10 and on that of Debian's testing suite
+step_engines() {
+	for engine in old-engine debian-engine; do tests -parallel 2 ./test/suites/e2e -run '^Test(Cluster|Names|Ports|WaysOut)$'; done
+}
+# the data plane and a lab on Linux 6.12, 6.1 and 5.10
+step_kernels() { CI=1 test/programs/vm/run.sh long; }
+# the whole control plane with the race detector
+step_race() {
+	race_tests ./meshd/... ./orchestrator/... ./certs/... ./dns/...
+	race_tests -short=false ./orchestrator/{agent/runner/...,volumes/...}
+}
+# the end-to-end tests with daemons that detect data races
+step_race-e2e() { MESHD_TEST_LONG='' test/suites/e2e/race.sh ${ARGS:-}; }
+# clusters and elections in virtual time, with hundreds of seeds
+step_simulations() {
+	tests ./meshd -run 'TestClusterUnderRandomActions|TestLinearisable|TestTiredOperator' -sim.seed 100 -sim.seeds 50 -sim.steps 300 -linear.seeds 500 -operator.seeds 200
+	tests ./meshd -run TestNothingCrossesStacks
+	tests ./overlay/floating/elect -elect.seeds 100
+}
+# databases through 200 faults, transfers through power cuts, and 60 mistakes of an operator
+step_drills() {
+	test/tools/setup.sh disks
+	tests ./test/suites/apps -v -skip 'Blackout|Machines|Troubles|Results|Primary' -apps.faults=200 -apps.every-cut -apps.steps=60
+}
+# the name of a database follows its primary through 50 faults of PostgreSQL and 10 of Redis
+step_primary() {
+	need build/apps/patroni.tar
+	tests ./test/suites/apps -v -parallel 1 -run Primary
+}
+# a database keeps one writer and its data while machines are cloned, rolled back and renumbered 100 times
+step_machines() { tests ./test/suites/apps -v -parallel 2 -run Machines; }
+# problems tell of 60 random troubles, and all agree on the results of random deploys
+step_troubles() { tests ./test/suites/apps -v -parallel 7 -run 'Troubles|Results'; }
+# a whole cluster loses power, and its disks lose what was not synced
+step_blackout() {
+	test/tools/setup.sh disks
+	tests ./test/suites/apps -v -run Blackout
+}
+# volumes on disks that fill up or lose unsynced data, and transfers on a slow link
+step_disks() {
+	test/tools/setup.sh disks
+	tests ./orchestrator/volumes/disk -disk.loop
+	e2e FullDisk -e2e.full-disk
+	tests ./orchestrator/volumes/mirror -run TestRandomChanges -mirror.seeds 50
+	tests ./orchestrator/transport/bulk -run TestSlowLink -v -link.mbit=10 -link.flows=4
+}
+# each kind of trouble gives one problem, one message and one all-clear, and ten minutes of routine work give none
+step_problems() { e2e 'Troubles|Routine' -parallel 2 -e2e.troubles -e2e.routine=10m; }
+# the guestbook and its database sleep and wake 100 times, or ROUNDS, through power cuts and elections
+step_sleep() { e2e SleepDrill -e2e.sleeps="${ROUNDS:-100}"; }
+# half an hour of random changes loses no request
+step_churn() { tests ./test/suites/churn -churn.time=10m -churn.seeds=3; }
+# nothing keeps growing in two hours of deploys, jobs, wakes and backups
+step_soak() { e2e Soak -e2e.soak; }
+# all pairs of calls without a pause, and 50 updates behind the HTTP proxy and under gRPC calls
+step_updates() { MESHD_TEST_ROUNDS=${ROUNDS:-40} e2e 'Sequences|HTTP|Requests' -e2e.updates=50 -e2e.scaledowns=20; }
+# builds and pulls while registries stall and nodes lose power
+step_images() { e2e 'Voting|ImageFaults|Source' -e2e.rollouts=20 -e2e.slow-registry -e2e.image-faults -e2e.source; }
+# real packets obey random rules in all setups, also through faults and 50 updates
+step_policy() {
+	tests ./test/suites/dataplane -run '^TestPolicy$' -policy.seeds 30
+	e2e 'Policy|PolicyFaults' -e2e.policy-faults -e2e.policy-updates 50
+}
+# floating addresses through moves, power cuts and partitions, with both drivers
+step_addresses() {
+	e2e Entry -e2e.entry-faults
+	e2e Entry -e2e.entry-faults -e2e.entry-bridge node2,node3
+}
+# an hour of encrypted traffic while keys change
+step_keys() { tests ./test/suites/e2e -v -run TestNetworkCanBeSeen/encryption -e2e.rotating=1h; }
+# a year of certificate renewals with faults
+step_renewals() { tests ./meshd/web/certificates -run TestYear -certificates.day=500ms; }
+# mail arrives at a real server
+step_messages() {
+	conda mailpit build/mailpit
+	tests ./meshd/notify/send
+}
+# people log in at Glewlwyd, and at imitations of all issuers in the manual
+step_sso() {
+	need build/glewlwyd/usr/bin/glewlwyd
+	tests ./meshd/access/sso -run TestGlewlwyd -glewlwyd "$PWD/build/glewlwyd"
+	tests ./test/suites/issuers
+}
+# the HTTP proxy passes each case of h2spec that Go's own server passes
+step_h2spec() {
+	need build/h2spec/h2spec
+	tests ./meshd/web/proxy -run TestH2spec -h2spec "$PWD/build/h2spec/h2spec"
+}
+# both ends of 100,000 random exchanges see the same with and without the HTTP proxy
+step_exchanges() { tests ./test/suites/proxy; }
+# labels mean the same as in a real Traefik (or TRAEFIK), and HTTPS moves from it without a lost request
+step_traefik() {
+	TRAEFIK=${TRAEFIK:-$(conda traefik build/bench/conda)}
+	tests ./meshd/web/proxy -run 'TestLabels.*Traefik' -traefik.compare="$TRAEFIK"
+	test/suites/migration/traefik.sh
+	MODE=host test/suites/migration/traefik.sh
+}
+# containers are the same as from a real Docker Compose (or COMPOSE)
+step_compose() {
+	COMPOSE=${COMPOSE:-$(conda docker-compose build/compose)}
+	test/suites/compose/compare.sh "$COMPOSE"
+}
+# 100 random projects behave as under Docker Compose, and real applications move from it and back
+step_projects() {
+	need compose-images
+	tests ./test/suites/compose -v
+}
+# a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker
+step_migration() {
+	need bin/vm
+	# On the real clock, Docker's gossip takes its slow nodes for dead, and its own routing mesh loses calls.
+	bin/vm -kernel 6.12 -processors 1 -icount -memory 4096 -timeout 40m test/suites/migration/ingress.sh ${NODES:-}
+}
+# Debian machines with ufw, firewalld and the like, or those in HOSTS
+step_hosts() { test/suites/hosts/run.sh ${HOSTS:-}; }
+# the package is reproducible, and is installed, upgraded, removed and purged
+step_packages() { test/suites/hosts/packages.sh; }
+# setup, join, upgrade and undo on Debian machines, also beside a Docker swarm
+step_setup() {
+	test/suites/hosts/setup.sh
+	test/suites/hosts/beside.sh
+}
+# a signed release is installed and upgraded with apt, and serves the whole tutorial from a laptop, over ssh
+step_tutorial() { test/suites/hosts/release.sh; }
+# Ansible installs three machines and deploys a stack, and its second run changes nothing
+step_ansible() { test/suites/hosts/ansible.sh; }
+# make demo and make test, or GOALS, in a clone on a minimal Debian 13
+step_fresh() { env -u STEP -u MESHD_TEST_LONG test/run/fresh.sh make ${GOALS:-demo demo-down test}; }
+# each fuzzer for two minutes, or FUZZTIME
+step_fuzz() { test/run/fuzz.sh; }
+# known vulnerabilities; skipped without the public database
+step_vulncheck() {
+	local said
+	said=$(test/suites/vulncheck/run.sh 2>&1 | tee /dev/stderr) && return
+	[[ $said == *'cannot be reached'* ]] && return $skipped
+}
+# a thousand simulated nodes, against the last release
+step_scale() { measure go run ./test/bench -rounds "${ROUNDS:-8}" -base "$(test/tools/build-revision.sh "$(cat test/last-release)" ./test/bench/scale)" scale ${ARGS:-}; }
+# services and the network, against the last release and Docker Swarm
+step_speed() { PATH=$PWD/build/engine:$PATH measure need -k bench bench-net bench-swarm; }
+# a floating address stays for an hour while all processors are busy
+step_steady() { need bench-steady; }
+# the steps leave nothing behind
+step_leftovers() { nothing_left; }
+
+passed() {
+	local result revision
+	read -r result _ revision 2>/dev/null <"$results/$1.result" && [ "$result" = ok ] && [[ -n ${RESUME:-} || $revision == "$started_at" ]]
+}
+
+check_names "$@"
+need tools || exit
+# A step that was narrowed must not count as passed in a later run.
+[ -z "${ARGS:-}${PAGES:-}${HOSTS:-}${NODES:-}${GOALS:-}${FUZZ:-}${FUZZTIME:-}${ROUNDS:-}${BASE:-}" ] || results+=/partial
+mkdir -p "$results"
+before=$(test/run/leftovers.sh) names=${*:-$(all_steps | grep -vx leftovers)}
+trap 'exit 130' INT
+for name in $names; do
+	if [ $# -gt 0 ] || ! passed "$name"; then step "$name"; fi
+done
+step leftovers
+summarize $names leftovers

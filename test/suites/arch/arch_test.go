@@ -1,0 +1,286 @@
+package arch
+
+import (
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+)
+
+const module = "github.com/meshd/meshd"
+
+// base has what the standard library lacks.
+const base = "internal"
+
+// folderRule lists the folders of the project that files below a folder may import, beside their own.
+type folderRule struct {
+	folder string
+	may    []string
+	reason string
+}
+
+// folderRules returns the rules. The first one that matches a folder applies.
+func folderRules() []folderRule {
+	return []folderRule{
+		{"overlay/wellknown", nil, "the control plane imports it too"},
+		{base, nil, "every package may import it"},
+		{"overlay", nil, "the data plane takes plain values, so that it can be used and tested without the control plane"},
+		{"dns", nil, "the resolver takes plain tables and does not depend on how they are computed"},
+		{"ipvs", nil, "load balancers handle addresses and ports, not services or tasks"},
+		{"certs", nil, "cryptography without dependencies can be reviewed separately"},
+		{"orchestrator/liveness", []string{"certs", "orchestrator/protocol", "orchestrator/transport/rpc", "orchestrator/store", "orchestrator/tasklife"}, "whether a node is alive does not depend on what it is sent or runs"},
+		{"orchestrator", []string{"certs", "overlay/floating", "overlay/hostroute", "overlay/policy", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/wellknown"}, "the control plane does not handle links, packets or resolvers; floating, hostroute and policy are pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only knows sockets, and wellknown only names ports"},
+		{"meshd/web/proxy", []string{"meshd/web", "orchestrator/label", "overlay/nft/calls"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
+		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label"}, "certificates are for host names, whatever is served there"},
+		{"meshd/web/route", []string{"meshd/web", "orchestrator/label", "orchestrator/label/redact"}, "routes are found by pure functions, which the API, the plan, meshctl and the proxy share"},
+		{"meshd/plan", []string{"meshd/web", "orchestrator", "overlay", "dns", "ipvs"}, "the plan is a pure function from cluster state to the state of the data plane"},
+		{"meshd/api/spec", []string{"meshd/access/owner", "meshd/api/fault", "meshd/api/lookup", "meshd/api/wire", "meshd/plan", "meshd/web", "orchestrator", "overlay"}, "requests are validated by pure functions"},
+		{"meshd/api/view", []string{"meshd/api/lookup", "meshd/api/spec", "meshd/api/wire", "meshd/report", "orchestrator", "overlay"}, "responses are composed by pure functions"},
+		{"meshd", []string{"orchestrator", "overlay", "dns", "ipvs", "certs"}, "the daemon may use every part, but no main package and no test code"},
+		{"cmd/meshctl/rollout", []string{"meshd/report", "orchestrator"}, "a deploy is judged by the control plane's own rules for tasks and nodes"},
+		{"cmd/meshctl/compose", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/limits", "orchestrator/label/order", "orchestrator/label/publish", "orchestrator/placement", "orchestrator/protocol", "orchestrator/store", "orchestrator/tasklife", "orchestrator/volumes"}, "depends_on and pre_start become labels in the format that the leader parses"},
+		{"cmd/meshctl/images", []string{"cmd/meshctl", "meshd/report", "orchestrator/images/transfer"}, "a laptop sends images in the same form as a node"},
+		{"cmd/meshctl/forwarder", []string{"cmd/meshctl", "meshd/forward"}, "a laptop passes connections on in the same form as a node"},
+		{"cmd/meshctl/dockercmd", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/label/publish"}, "lists read the addresses of a port as nodes do"},
+		{"cmd/meshctl/loginproxy", []string{"cmd", "meshd", "orchestrator/store"}, "it registers its users once the cluster has the level for that"},
+		{"cmd/meshctl/nodes", []string{"cmd", "meshd", "orchestrator/label", "orchestrator/label/publish", "orchestrator/store", "overlay/policy"}, "before an upgrade, it reads labels as the new version will"},
+		{"cmd/meshctl/oneoff", []string{"cmd/meshctl", "meshd/report", "orchestrator/store"}, "a client renews the lease that the store defines"},
+		{"cmd/meshctl/projects", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/protocol/feature", "orchestrator/store", "orchestrator/tasklife"}, "it polls the API, and reads dependencies and features as the leader does"},
+		{"cmd", []string{"meshd", "orchestrator/label"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
+		{"examples", nil, "applications do not depend on the platform that they run on"},
+		{"test/support/built", nil, "the tests of every package import it"},
+		{"test/support/eventually", nil, "the tests of every package import it"},
+		{"test/support/long", nil, "the tests of every package import it"},
+		{"test", []string{"meshd", "orchestrator", "overlay", "dns", "ipvs", "certs", "cmd"}, "tests may use every part"},
+	}
+}
+
+// libraryRule lists the folders whose code may use a library. Tests may use any library to check results.
+type libraryRule struct {
+	library string
+	at      []string
+	reason  string
+}
+
+func libraryRules() []libraryRule {
+	return []libraryRule{
+		{"github.com/vishvananda/netlink", []string{"overlay/link", "ipvs/nat", "cmd/meshctl/lab"}, "EINTR, namespaces and threads are handled in one place"},
+		{"github.com/vishvananda/netns", []string{"overlay/link", "cmd/meshctl/lab"}, "EINTR, namespaces and threads are handled in one place"},
+		{"github.com/google/nftables", []string{"overlay/nft", base + "/nftset", "ipvs/lvs", "ipvs/nat", "cmd/meshctl/lab"}, "the rule sets of nodes and of containers have one owner each"},
+		{"github.com/ti-mo/conntrack", []string{"overlay/nft", "ipvs/conntrack"}, "one package ends the connections that network policy forbids, and one moves connections between nodes"},
+		{"github.com/moby/ipvs", []string{"ipvs/lvs"}, "the services of IPVS have one owner"},
+		{"github.com/cilium/ebpf", []string{"overlay/datapath", "overlay/policy/ebpf", "ipvs/ebpf", "dns/ebpf"}, "pins, maps and programs have one owner each"},
+		{"golang.zx2c4.com/wireguard", []string{"overlay/wireguard"}, "other packages need not know whether WireGuard runs in the kernel or in a process"},
+		{"github.com/hashicorp/raft", []string{"orchestrator/consensus"}, "other packages use a Proposer"},
+		{"github.com/hashicorp/raft-boltdb", []string{"orchestrator/consensus"}, "only consensus depends on the log's format on disk"},
+		{"github.com/hashicorp/memberlist", []string{"overlay/gossip"}, "its callbacks run under its locks, which only one package should have to handle"},
+		{"github.com/miekg/dns", []string{"dns", "meshd/web/certificates", "test/programs/sample", "test/suites/docs/internet"}, "messages are parsed and limited in one place; certificates for wildcards need updates of DNS zones"},
+		{"github.com/moby/moby/client", []string{"orchestrator/agent/runner", "orchestrator/images", "orchestrator/volumes/backups/pause", "cmd/meshctl", "test"}, "only the runner, the transfer of images and the process that pauses containers control the engine; meshctl and the lab are clients of meshd"},
+		{"github.com/prometheus/client_golang", []string{"meshd/observe"}, "one collector reads the metrics from all parts, which only count"},
+		{"github.com/caddyserver/certmagic", []string{"meshd/web/certificates", "meshd/web/proxy", "meshd/web/storage", "cmd/meshd-http"}, "one package orders certificates, one stores them"},
+		{"github.com/quic-go/quic-go", []string{"meshd/web/proxy"}, "only the HTTP proxy speaks HTTP/3"},
+		{module + "/meshd/web/proxy", []string{"cmd/meshd-http", "meshd/web/proxy"}, "nodes that serve no HTTP do not load the proxy's code"},
+		{"github.com/compose-spec/compose-go", []string{"cmd/meshctl/compose"}, "one package knows the formats of stack files"},
+		{"github.com/moby/buildkit", []string{"cmd/meshctl/builder"}, "the engine builds; one package is its client"},
+		{"filippo.io/age", []string{"meshd/backup", "cmd/meshctl/importer"}, "one package knows the format of backups; the other encrypts what it keeps nowhere"},
+		{"github.com/minio", []string{"orchestrator/filestore"}, "one package knows object stores"},
+		{"github.com/docker/cli", []string{"cmd/meshctl"}, "the daemon must not depend on a command-line program"},
+	}
+}
+
+// file is a Go file with its imports. Its path and folder are relative to the root.
+type file struct {
+	path, folder string
+	test         bool
+	main         bool
+	comment      string // of the package, if this file has it
+	imports      []string
+}
+
+func TestFolderRules(t *testing.T) {
+	for _, f := range goFiles(t) {
+		for _, problem := range folderProblems(f) {
+			t.Error(problem)
+		}
+	}
+}
+
+func TestLibraryRules(t *testing.T) {
+	for _, f := range goFiles(t) {
+		for _, problem := range libraryProblems(f) {
+			t.Error(problem)
+		}
+	}
+}
+
+// The rules must detect violations.
+func TestRules(t *testing.T) {
+	for _, c := range []struct {
+		f                  file
+		folders, libraries int
+	}{
+		{file{folder: "overlay/link", imports: []string{module + "/orchestrator/store"}}, 1, 0},
+		{file{folder: "overlay", imports: []string{module + "/overlay/link"}}, 0, 0},
+		{file{folder: "orchestrator/leader/allocator", imports: []string{module + "/overlay/hostroute", module + "/overlay"}}, 1, 0},
+		{file{folder: "meshd/plan", imports: []string{module + "/meshd"}}, 1, 0},
+		{file{folder: "meshd", imports: []string{module + "/cmd/meshd"}}, 1, 0},
+		{file{folder: "dns", imports: []string{module + "/test/support/eventually"}}, 1, 0},
+		{file{folder: "helpers"}, 1, 0},
+		{file{folder: "overlay", imports: []string{"github.com/vishvananda/netlink/nl"}}, 0, 1},
+		{file{folder: "overlay", test: true, imports: []string{"github.com/vishvananda/netlink"}}, 0, 0},
+		{file{folder: "meshd", imports: []string{"github.com/hashicorp/raft-boltdb/v2"}}, 0, 1},
+	} {
+		if got := folderProblems(c.f); len(got) != c.folders {
+			t.Errorf("%+v: folder rules: %q", c.f, got)
+		}
+		if got := libraryProblems(c.f); len(got) != c.libraries {
+			t.Errorf("%+v: library rules: %q", c.f, got)
+		}
+	}
+}
+
+func folderProblems(f file) []string {
+	i := slices.IndexFunc(folderRules(), func(r folderRule) bool { return within(f.folder, r.folder) })
+	if i < 0 {
+		return []string{f.path + ": no rule for this top-level folder"}
+	}
+	rule := folderRules()[i]
+	var problems []string
+	for _, imported := range f.imports {
+		folder, ours := strings.CutPrefix(imported, module+"/")
+		if withinAny(folder, []string{"test/support/built", "test/support/eventually", "test/support/example", "test/support/fields", "test/support/long"}) && (f.test || slices.Contains(f.imports, "testing")) {
+			continue
+		}
+		if f.test && f.folder == "cmd/meshctl" && withinAny(folder, []string{"orchestrator/store", "orchestrator/protocol/feature"}) {
+			continue // they prepare the state of their server
+		}
+		if ours && !withinAny(folder, append(rule.may, rule.folder, base)) {
+			problems = append(problems, f.path+" imports "+folder+": "+rule.reason)
+		}
+	}
+	return problems
+}
+
+func libraryProblems(f file) []string {
+	if f.test {
+		return nil
+	}
+	var problems []string
+	for _, d := range libraryRules() {
+		for _, imported := range f.imports {
+			if within(imported, d.library) && !withinAny(f.folder, d.at) {
+				problems = append(problems, f.path+" imports "+imported+", which is for "+strings.Join(d.at, ", ")+": "+d.reason)
+			}
+		}
+	}
+	return problems
+}
+
+// Packages with general names tend to collect unrelated code.
+func TestPackageNames(t *testing.T) {
+	for _, f := range goFiles(t) {
+		if slices.Contains([]string{"util", "utils", "common", "types", "helpers", "misc"}, filepath.Base(f.folder)) {
+			t.Errorf("%s: name the folder after its content", f.folder)
+		}
+	}
+}
+
+// A package with more files has several jobs.
+func TestPackageSizes(t *testing.T) {
+	const limit = 30
+	files := map[string]int{}
+	for _, f := range goFiles(t) {
+		if f.test || within(f.folder, "test") {
+			continue
+		}
+		if files[f.folder]++; files[f.folder] == limit+1 {
+			t.Errorf("%s has more than %d files: divide it by job", f.folder, limit)
+		}
+	}
+}
+
+// Each package needs a comment that describes it.
+func TestPackageComments(t *testing.T) {
+	documented := map[string]bool{}
+	for _, f := range goFiles(t) {
+		documented[f.folder] = documented[f.folder] || f.comment != ""
+	}
+	for folder, has := range documented {
+		if !has {
+			t.Errorf("%s: no package comment", folder)
+		}
+	}
+}
+
+// Other modules may import only the public packages. Most others stay outside of the folder internal, which would hide the architecture.
+func TestOtherPackagesAreInternal(t *testing.T) {
+	const notice = "This package is internal to meshd."
+	for _, f := range goFiles(t) {
+		if f.comment == "" || f.main || f.test || withinAny(f.folder, []string{"test", base}) || !strings.HasPrefix(f.comment, "Package ") {
+			continue
+		}
+		importable := slices.Contains(PublicPackages(), f.folder)
+		if strings.Contains(f.comment, notice) == importable {
+			t.Errorf("%s: only the comments of packages that are not importable say %q, and all of them do", f.path, notice)
+		}
+	}
+}
+
+func withinAny(path string, folders []string) bool {
+	return slices.ContainsFunc(folders, func(folder string) bool { return within(path, folder) })
+}
+
+// within reports whether a path is the folder or below it, like the versions of a module (…/v2).
+func within(path, folder string) bool {
+	return path == folder || strings.HasPrefix(path, folder+"/")
+}
+
+func goFiles(t *testing.T) []file {
+	t.Helper()
+	files, err := parseFiles()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+var parseFiles = sync.OnceValues(func() ([]file, error) {
+	root, err := filepath.Abs("../../..")
+	if err != nil {
+		return nil, err
+	}
+	var files []file
+	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if d.IsDir() && path != root && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata" || d.Name() == "bin" || d.Name() == "build") {
+			return filepath.SkipDir
+		}
+		if d.IsDir() || filepath.Ext(path) != ".go" {
+			return nil
+		}
+		parsed, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly|parser.ParseComments)
+		if err != nil {
+			return err
+		}
+		f := file{test: strings.HasSuffix(path, "_test.go"), main: parsed.Name.Name == "main", comment: parsed.Doc.Text()}
+		f.path, _ = filepath.Rel(root, path)
+		f.folder = filepath.ToSlash(filepath.Dir(f.path))
+		for _, spec := range parsed.Imports {
+			imported, err := strconv.Unquote(spec.Path.Value)
+			if err != nil {
+				return err
+			}
+			f.imports = append(f.imports, imported)
+		}
+		files = append(files, f)
+		return nil
+	})
+	return files, err
+})

@@ -1,0 +1,182 @@
+package compose
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/support/built"
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/labname"
+)
+
+var (
+	binFlag      = flag.String("compose.bin", built.Path("../bin"), "absolute path of the directory with meshd and meshctl")
+	patienceFlag = flag.Duration("compose.patience", time.Minute, "limit of each wait; a command may take three times as long")
+)
+
+func TestMain(m *testing.M) {
+	if code, ran := lab.Reexec(); ran {
+		os.Exit(code)
+	}
+	os.Exit(m.Run())
+}
+
+func patiently() eventually.Poll { return eventually.Within(*patienceFlag).Every(time.Second) }
+
+func meshctl() string { return filepath.Join(*binFlag, "meshctl") }
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// site is a lab in which each machine has its own disk.
+type site struct {
+	*lab.Lab
+	t     testing.TB
+	nodes []node
+	srv   string // the path at which each machine sees its disk
+}
+
+type node struct {
+	lab.NodeInfo
+	engine *client.Client
+}
+
+// newSite starts nodes, and makes the first one a cluster.
+func newSite(t testing.TB, nodes int) *site {
+	if os.Getuid() != 0 || testing.Short() {
+		t.Skip("SKIPPED: labs need root, and are not short")
+	}
+	dir, name := t.TempDir(), labname.Of("compose")
+	s := &site{t: t, srv: filepath.Join(dir, lab.Client)}
+	must(t, os.Mkdir(s.srv, 0o755))
+	// meshd is the first program of a node, so its engine finds the disk after each boot.
+	boot := fmt.Sprintf("#!/bin/sh -e\ndisk=%q/$(uname -n)\nmkdir -p \"$disk\"\nmount --bind \"$disk\" %q\nexec %q/meshd \"$@\"\n", dir, s.srv, *binFlag)
+	must(t, os.WriteFile(dir+"/boot", []byte(boot), 0o755))
+	must(t, labname.Clear(t.Context(), name))
+	t.Cleanup(func() { must(t, lab.Down(context.Background(), name, nil)) })
+	var err error
+	s.Lab, err = lab.Up(t.Context(), lab.Options{Name: name, Nodes: nodes, Bare: true, EngineBridge: true, Meshd: dir + "/boot"})
+	must(t, err)
+	infos, err := s.Ls(t.Context())
+	must(t, err)
+	for _, info := range infos {
+		engine, err := s.EngineClient(info.Name)
+		must(t, err)
+		s.nodes = append(s.nodes, node{info, engine})
+	}
+	s.on(s.nodes[0], meshctl(), "swarm", "init", "--advertise-addr", s.nodes[0].Address)
+	return s
+}
+
+// join adds workers to the cluster.
+func (s *site) join(nodes []node) {
+	token := s.on(s.nodes[0], meshctl(), "swarm", "join-token", "-q", "worker")
+	for _, n := range nodes {
+		s.on(n, meshctl(), "swarm", "join", "--advertise-addr", n.Address, "--token", token, s.nodes[0].Address)
+	}
+}
+
+// load gives images, such as store:1, to all nodes, unless they have them.
+func (s *site) load(images ...string) {
+	for _, image := range images {
+		if _, err := s.nodes[0].engine.ImageInspect(s.t.Context(), "localhost/"+image); err == nil {
+			continue
+		}
+		if err := s.Load(s.t.Context(), built.Path("projects/"+strings.ReplaceAll(image, ":", "-")+".tar")); err != nil {
+			s.t.Fatalf("%v; run make tools compose-images", err)
+		}
+	}
+}
+
+// path returns where the test finds a file of a machine's disk.
+func (s *site) path(machine, file string) string { return filepath.Join(s.srv, "..", machine, file) }
+
+// save writes a file to a machine's disk. An existing file keeps its inode, so bind mounts see the change.
+func (s *site) save(machine, file, text string) {
+	path := s.path(machine, file)
+	os.MkdirAll(filepath.Dir(path), 0o755)
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		s.t.Error(err)
+	}
+}
+
+// result is the outcome of a command. Its status is -1 if it did not exit by itself.
+type result struct {
+	status         int
+	stdout, stderr string
+}
+
+func (r result) String() string {
+	return strings.TrimSpace(fmt.Sprintf("status %d\n%s\n%s", r.status, r.stdout, r.stderr))
+}
+
+func (r result) must(t testing.TB) string {
+	t.Helper()
+	if r.status != 0 {
+		t.Fatalf("want success, got %v", r)
+	}
+	return r.stdout
+}
+
+// run runs a command in a directory of a machine's disk, with a socket as its DOCKER_HOST.
+func (s *site) run(machine, dir, socket string, argv ...string) result {
+	ctx, cancel := context.WithTimeout(s.t.Context(), *patienceFlag*3)
+	defer cancel()
+	var stdout, stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, "env", append([]string{"-C", filepath.Join(s.srv, dir), "DOCKER_HOST=unix://" + socket}, argv...)...)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.srv + "/home", "SRV=" + s.srv, "GOGC=400"}
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, 10*time.Second
+	if err := s.Exec(machine, cmd); cmd.ProcessState.ExitCode() < 0 {
+		fmt.Fprintln(&stderr, err, ctx.Err())
+	}
+	return result{cmd.ProcessState.ExitCode(), strings.TrimSpace(stdout.String()), stderr.String()}
+}
+
+// on runs a command that must succeed on a node, and returns its output.
+func (s *site) on(n node, argv ...string) string {
+	s.t.Helper()
+	return s.run(n.Name, "", n.Socket, argv...).must(s.t)
+}
+
+// noResponse stands for the response of a server that cannot be reached or is not ready.
+const noResponse = "no response"
+
+// get calls a port of a node from the lab's client machine.
+func (s *site) get(n node, port int, path string) string {
+	dial := func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
+		err = lab.InNetns(s.Name()+"-"+lab.Client, func() error {
+			conn, err = new(net.Dialer).DialContext(ctx, network, addr)
+			return err
+		})
+		return conn, err
+	}
+	c := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 5 * time.Second}
+	resp, err := c.Get("http://" + net.JoinHostPort(n.Address, fmt.Sprint(port)) + path)
+	if err != nil {
+		return noResponse
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		return noResponse
+	}
+	return strings.TrimSpace(string(body))
+}

@@ -1,0 +1,217 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/moby/moby/client"
+	"github.com/moby/moby/client/pkg/versions"
+
+	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/long"
+)
+
+// levelTwoRelease is the last release that knows a volume only by its name and node.
+const levelTwoRelease = "d37aca29"
+
+// TestUpgradeVolumes upgrades a cluster with volumes node by node. Each volume has the name of the service that writes to it.
+func TestUpgradeVolumes(t *testing.T) {
+	long.Only(t)
+	requireMachine(t)
+	c := &upgraded{cluster: prepare(t, labname.Of("e2eupvolumes")), old: buildRelease(t, levelTwoRelease), next: filepath.Join(binDir(t), "meshd")}
+	c.env = append(c.env, "MESHD="+c.old)
+	target := t.TempDir()
+	c.up("--nodes", "3", "--managers", "2")
+	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.mesh("node1", "volume", "target", "set", target)
+	c.checkAnycastRisk()
+	c.populateVolumes()
+
+	nodes := []string{"node2", "node1", "node3"} // the level rises while the worker has the earlier release
+	containers, backups := c.containers(nodes), c.backups("moved")
+	for _, node := range nodes {
+		c.start(node, c.next)
+		c.shows("node inspect "+node, newestCapability)
+		c.shows("node ls --format {{.Status}}", "Ready Ready Ready")
+		c.mesh("node1", "volume", "backup", "series")
+	}
+	c.shows("swarm level", newestLevel)
+	c.checkSeries()
+	join := c.adviceForSplit()
+	if now := c.containers(nodes); !slices.Equal(now, containers) {
+		t.Fatalf("containers have changed:\n%q\nwant\n%q", now, containers)
+	}
+	if now := c.backups("moved"); !slices.Equal(now, backups) {
+		t.Fatalf("the backups are %q, want %q", now, backups)
+	}
+
+	c.checkSplit(join)
+	c.restartsWith("moved", "never backed up")
+	c.checkPrune()
+	c.mesh("node1", "volume", "restore", "--yes", "--id", backups[1], "moved")
+	c.reads("moved", "before the move")
+}
+
+func (c *upgraded) populateVolumes() {
+	writer := func(name, node, note string, flags ...string) {
+		c.startOn(node, name, func() { c.createWriter(name, "source="+name, append(flags, "--stop-signal", "SIGKILL")...) })
+		c.writeNote(node, name, note)
+	}
+	writer("moved", "node2", "before the move")
+	c.mesh("node1", "volume", "backup", "moved")
+	c.mesh("node1", "volume", "move", "moved", "--to", "node3")
+	c.writeNote("node3", "moved", "after the move")
+	c.mesh("node1", "volume", "backup", "moved")
+	c.writeNote("node3", "moved", "never backed up")
+
+	writer("series", "node1", "first", "--label", "mesh.backup.keep=2")
+	c.mesh("node1", "volume", "backup", "series")
+	c.mesh("node1", "volume", "move", "series", "--to", "node3")
+
+	writer("idle", "node3", "at rest")
+	writer("spared", "node2", "at rest too")
+	c.mesh("node1", "volume", "backup", "idle")
+	c.mesh("node1", "service", "scale", "idle=0", "spared=0")
+
+	writer("split", "node1", "of the writer")
+	c.startOn("node2", "reader", func() { c.create("reader", "--mount", "source=split,target=/data,readonly", image) })
+	c.writeNote("node2", "split", "of the reader")
+}
+
+// startOn lets a new service start on a node without a constraint, by pausing the others.
+func (c *upgraded) startOn(node, service string, create func()) {
+	setOthers := func(availability string) {
+		for _, n := range c.nodes() {
+			if n.Name != node {
+				c.mustDocker("node1", "node", "update", "--availability", availability, n.Name)
+			}
+		}
+	}
+	setOthers("pause")
+	create()
+	c.runsOnlyOn(service, node)
+	setOthers("active")
+}
+
+func (c *upgraded) writeNote(node, volume, text string) {
+	dir := c.mustDocker(node, "volume", "inspect", "--format", "{{.Mountpoint}}", volume)
+	if err := os.WriteFile(filepath.Join(dir, "note"), []byte(text), 0o644); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *upgraded) reads(service, note string) {
+	c.t.Helper()
+	c.shows("service exec "+service+" /bin/sample show /data/note", note)
+}
+
+func (c *upgraded) restartsWith(service, note string) {
+	c.t.Helper()
+	c.mesh("node1", "service", "update", "--force", "--no-resolve-image", "--update-monitor", "1s", service)
+	c.reads(service, note)
+}
+
+// backups returns the IDs of a volume's backups, the newest first.
+func (c *upgraded) backups(volume string) []string {
+	c.t.Helper()
+	r := c.meshctl("node1", "volume", "backups", "--format", "{{.ID}}", volume)
+	if r.code != 0 {
+		c.t.Fatal(r)
+	}
+	return strings.Fields(r.out)
+}
+
+// checkSeries checks that new backups push out the earlier ones, which those of another volume never do.
+func (c *upgraded) checkSeries() {
+	earlier := c.backups("series")
+	c.mesh("node1", "volume", "backup", "series")
+	c.eventually("the newest two backups are left", func() error {
+		if now := c.backups("series"); len(now) != 2 || now[1] != earlier[0] {
+			return fmt.Errorf("they are %q, and were %q", now, earlier)
+		}
+		return nil
+	})
+}
+
+// adviceForSplit returns the arguments of the command that doctor names for the split volume.
+func (c *upgraded) adviceForSplit() (args []string) {
+	command := regexp.MustCompile(`meshctl (volume \w+ split( --\w+ \w+)*)`)
+	c.eventually("doctor names a command for the split volume", func() error {
+		r := c.meshctl("node1", "doctor")
+		found := command.FindStringSubmatch(r.out)
+		if found == nil {
+			return fmt.Errorf("%v", r)
+		}
+		args = strings.Fields(found[1])
+		return nil
+	})
+	return args
+}
+
+// checkSplit checks that both services keep their copies until the command joins them.
+func (c *upgraded) checkSplit(join []string) {
+	c.restartsWith("reader", "of the reader")
+	c.restartsWith("split", "of the writer")
+	c.mesh("node1", append(join, "--yes")...)
+	c.reads("reader", "of the writer")
+	c.reads("split", "of the writer")
+	c.eventually("doctor no longer gives its advice", func() error {
+		if r := c.meshctl("node1", "doctor"); strings.Contains(r.out, strings.Join(join, " ")) {
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
+}
+
+// checkPrune checks that the volumes have an identity, also those that no task has used since the upgrade.
+func (c *upgraded) checkPrune() {
+	c.prune(c.lab().MeshdClient("node2"))
+	c.showsOn("node2", "volume ls --quiet", "moved.")
+	c.mesh("node1", "service", "scale", "--detach", "spared=1")
+	c.reads("spared", "at rest too")
+
+	c.mesh("node1", "service", "scale", "moved=0")
+	c.eventually("a prune at the engine removes the volumes", func() error {
+		c.prune(c.lab().EngineClient("node3"))
+		if left := c.mustDocker("node3", "volume", "ls", "--quiet"); left != "series" {
+			return fmt.Errorf("node3 has %q", left)
+		}
+		return nil
+	})
+	c.engine("node3", "volume", "create", "idle") // the same name is not enough
+	for _, v := range []struct{ name, note string }{{"idle", "at rest"}, {"moved", "after the move"}} {
+		c.mesh("node1", "service", "scale", "--detach", v.name+"=1")
+		c.taskError(v.name, "is missing")
+		c.taskError(v.name, "meshctl volume restore "+v.name)
+		c.mesh("node1", "volume", "restore", "--yes", v.name)
+		c.reads(v.name, v.note)
+	}
+}
+
+// prune removes stopped containers and all unused volumes. Before API 1.42, that needs no filter.
+func (c *upgraded) prune(api *client.Client, err error) {
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer api.Close()
+	_, containersErr := api.ContainerPrune(c.t.Context(), client.ContainerPruneOptions{})
+	_, volumesErr := api.VolumePrune(c.t.Context(), client.VolumePruneOptions{All: !versions.LessThan(api.ClientVersion(), "1.42")})
+	if err := errors.Join(containersErr, volumesErr); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// checkAnycastRisk checks that the upgrade would stop for a port that the earlier release has opened on an address of lo.
+func (c *upgraded) checkAnycastRisk() {
+	c.create("anycast", "--replicas", "0", "--publish", "8053:8080", "--label", "mesh.publish="+c.address("node1"), image)
+	c.script("node1", "ip address add 192.0.2.53/32 dev lo")
+	c.refused(c.risks(), "anycast: it will not be published on 192.0.2.53")
+	c.mustDocker("node1", "service", "rm", "anycast")
+	c.script("node1", "ip address delete 192.0.2.53/32 dev lo")
+}

@@ -1,0 +1,37 @@
+package e2e
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/support/probe"
+)
+
+// testBadVersion deploys a version that runs, but fails requests. They enter at a worker.
+func testBadVersion(t *testing.T, c *cluster) {
+	host := c.address("node2")
+	c.mustDocker("node1", "service", "create", "-d", "-q", "--no-resolve-image", "--name", "cart", "--replicas", "2", "--update-order", "start-first",
+		"--update-delay", "1m", "--update-failure-action", "rollback", "--rollback-monitor", "1ms", "-l", "mesh.http.host="+host, "-l", "mesh.http.tls=off", image)
+	defer c.mustDocker("node1", "service", "rm", "cart")
+	c.running("node1", "cart", 2)
+	c.eventually("the host is served", func() error {
+		if r := c.outside("curl", "-fsS", "-m", "5", host); r.code != 0 {
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
+	k := &calls{c: c}
+	defer k.stop()
+	k.start(probe.Spec{Node: lab.Client, Sample: filepath.Join(c.bin, "sample"), Target: "http://" + host + ":80/?key=1", Every: 10 * time.Millisecond, Timeout: 20 * time.Second})
+
+	r := c.meshctl("node1", "service", "update", "--quiet", "--no-resolve-image", "--env-add", "SAMPLE_ERRORS=40", "cart")
+	c.refused(r, "update rolled back due to failed requests: new tasks failed")
+	got := c.mustDocker("node1", "service", "inspect", "-f", "{{.UpdateStatus.Message}}", "cart")
+	if t.Log(got); !strings.HasPrefix(got, "rollback completed") || !strings.HasSuffix(got, "(failing paths: /)") {
+		t.Error("want a completed rollback, and the path without its query")
+	}
+}

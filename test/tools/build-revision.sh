@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# Builds meshd, meshd-http and any further programs of a revision of this repository, unless they exist, and prints their directory.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+
+revision=${1:?usage: $0 REVISION [PACKAGE...]}
+commit=$(git rev-parse --quiet --verify --short=8 "$revision^{commit}") ||
+	{ echo "this checkout does not have the revision $revision; if it is shallow, run git fetch --unshallow" >&2; exit 1; }
+dir=$PWD/build/$commit
+missing=()
+for package in ./cmd/meshd ./cmd/meshd-http "${@:2}"; do [ -x "$dir/${package##*/}" ] || missing+=("$package"); done
+if [ ${#missing[@]} -gt 0 ]; then
+	echo "building $revision in build/$commit" >&2
+	source=$(mktemp -d)
+	trap 'rm -rf "$source"' EXIT
+	git archive "$commit" | tar -x -C "$source"
+	CGO_ENABLED=0 go build -C "$source" -o "$dir/" "${missing[@]}"
+fi
+ln -sf ../restic/restic "$dir/meshd-restic" # of make build
+echo "$dir"
