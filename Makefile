@@ -7,7 +7,7 @@ export CGO_ENABLED := 0
 # Without paths in the programs, all checkouts and tools share Go's build cache.
 export GOFLAGS := $(filter-out -trimpath,$(shell PATH="$(PATH)" go env GOFLAGS 2>/dev/null)) -trimpath
 
-.PHONY: help demo demo-down build packages release sample voting-images setup check lint test test-long fuzz vulncheck generate pictures go-is-there
+.PHONY: help demo demo-down build programs packages release sample voting-images setup check lint test test-full test-long fuzz vulncheck generate pictures go-is-there
 .DEFAULT_GOAL := build
 
 help:
@@ -21,7 +21,9 @@ demo-down: ## remove that cluster
 	@[ -x bin/meshctl ] || $(MAKE) build
 	@bin/meshctl lab down --name $${LAB:-lab}
 
-build: go-is-there sample restic ## the programs, in bin/
+build: programs restic ## the programs, in bin/
+
+programs: go-is-there sample
 	@echo "building bin/meshd, bin/meshd-http and bin/meshctl (the first time takes a minute or two)"
 	@go build -o bin/ ./cmd/meshd ./cmd/meshd-http ./cmd/meshctl
 
@@ -80,8 +82,11 @@ check: go-is-there ## in three minutes: compile everything, and lint and test th
 lint: build/lint/golangci-lint build/lint/actionlint build/clang/clang-14 ## formatting, vet, golangci-lint, actionlint and the generated eBPF objects
 	@CI=1 test/run/lint.sh
 
-test: go-is-there ## the tests; STEP=name runs one step, and STEP=help lists them
-	@test/run/test.sh $(STEP)
+test: go-is-there ## the tests that need no more than the demo; STEP=name runs one step, and STEP=help lists them
+	@test/run/test.sh basic $(STEP)
+
+test-full: go-is-there ## also those with other engines and kernels, real servers and a browser; takes STEP too
+	@test/run/test.sh full $(STEP)
 
 test-long: go-is-there ## everything else, before a release; it resumes, and takes STEP too
 	@test/run/long.sh $(STEP)
@@ -97,7 +102,7 @@ generate: go-is-there build/clang/clang-14 ## compile the eBPF programs; go buil
 
 pictures: setup build ## take the screenshots in docs/images again
 	@test/tools/setup.sh browser
-	MESHD_PICTURES=1 go test -count=1 ./test/suites/dashboard
+	MESHD_PICTURES=1 go test -count=1 ./test/suites/dashboard -run TestDashboard
 
 include test/tools/tools.mk test/bench/bench.mk
 

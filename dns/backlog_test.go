@@ -5,12 +5,13 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"testing"
 	"time"
 
 	mdns "github.com/miekg/dns"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // TestBacklog compares a backlog with a list of clients in the order of their turns.
@@ -75,9 +76,7 @@ func TestBacklogHasRoomForOthers(t *testing.T) {
 
 // One client has filled the receive buffer before another sends its first query.
 func TestOneClientDoesNotStarveOthers(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: only root may go beyond the system's limit of buffers")
-	}
+	need.Root(t)
 	server, err := listenUDP(t.Context(), netip.MustParseAddrPort("127.0.0.1:0"))
 	if err != nil {
 		t.Fatal(err)

@@ -3,11 +3,12 @@ package dns
 import (
 	"net"
 	"net/netip"
-	"os"
 	"testing"
 	"time"
 
 	mdns "github.com/miekg/dns"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // TestBursts checks that clients get all answers when they send many more queries than fit in a
@@ -35,9 +36,7 @@ func TestBursts(t *testing.T) {
 
 // TestQueriesAreBuffered checks that queries are not lost while the resolver is busy.
 func TestQueriesAreBuffered(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: only root may go beyond the system's limit of buffers")
-	}
+	need.Root(t)
 	server, err := listenUDP(t.Context(), netip.MustParseAddrPort("127.0.0.1:0"))
 	if err != nil {
 		t.Fatal(err)

@@ -30,7 +30,7 @@ func (l *lab) bonded(n *node, mode string) {
 func TestPeersBehindBonds(t *testing.T) {
 	parallel(t)
 	if out, err := exec.Command("unshare", "--net", "ip", "link", "add", "bond9", "type", "bond").CombinedOutput(); err != nil {
-		t.Skipf("SKIPPED: no bonds (%s); make test-long STEP=kernels runs it on kernels that have them", out)
+		t.Skipf("no bonds (%s); make test-long STEP=kernels runs it on kernels that have them", out)
 	}
 	for mode, direct := range map[string]bool{"balance-alb": false, "balance-tlb": false, "active-backup": true} {
 		t.Run(mode, func(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"os"
 	"strings"
 	"testing"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/meshd/meshd/overlay/nft/bridge"
 	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // restart restarts a node's process with another environment.
@@ -192,9 +192,7 @@ func TestChoose(t *testing.T) {
 	if _, _, err := Choose("fast"); err == nil {
 		t.Error("an unknown driver was accepted")
 	}
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root to try the kernel")
-	}
+	need.Network(t)
 	for mode, want := range map[Driver]Driver{"": DriverEBPF, DriverAuto: DriverEBPF, DriverEBPF: DriverEBPF, DriverBridge: DriverBridge} {
 		d, why, err := Choose(mode)
 		if err != nil || d != want || why == "" {

@@ -2,18 +2,16 @@ package overlay
 
 import (
 	"log/slog"
-	"os"
 	"os/exec"
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/object"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestKeepFirewall(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	for _, keep := range []bool{false, true} {
 		var f hostInfo
 		err := link.InTemporaryNamespace(func() error {

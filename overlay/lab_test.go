@@ -32,6 +32,7 @@ import (
 	"github.com/meshd/meshd/overlay/wireguard"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/example"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // The test binary is also the node daemon. With this variable set it serves commands from its standard input,
@@ -238,9 +239,7 @@ func newLab(t *testing.T, nodes int, env ...string) *lab {
 
 func newLabOn(t *testing.T, six bool, nodes int, env ...string) *lab {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	skipSlow(t)
 	parallel(t)
 	l := &lab{t: t, six: six, number: labs.Add(1)}

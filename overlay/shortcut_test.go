@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // packets returns how many packets a device in a namespace has received and sent.
@@ -60,6 +61,7 @@ func (l *lab) pair() (a, b *container) {
 
 // Busy connections bypass the VXLAN device. A node without eBPF checks their headers with the kernel's code, as earlier versions do.
 func TestShortcut(t *testing.T) {
+	need.Programs(t, "ethtool")
 	parallel(t)
 	for name, env := range map[string][2][]string{"tcx": {}, "clsact to bridge": {{"OVERLAY_TEST_NOTCX=1"}, {onBridge}}} {
 		t.Run(name, func(t *testing.T) {

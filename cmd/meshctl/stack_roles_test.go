@@ -35,7 +35,7 @@ services:
 }
 
 func TestRolesWithDockersClients(t *testing.T) {
-	for name, binary := range apitest.Clients() {
+	for name, binary := range apitest.Clients(t) {
 		t.Run(name, func(t *testing.T) {
 			docker, s := apitest.NewCLI(t, binary), upgradedShop(t)
 			deploy := []string{"stack", "deploy", "-c", "stack.yaml", "shop"}

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,6 +13,8 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 const (
@@ -30,9 +31,7 @@ func addrs() (server, client netip.Addr) {
 // newAnswers loads the program with a stub for the load balancer.
 func newAnswers(t *testing.T) *Answers {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for BPF")
-	}
+	need.Root(t)
 	dir := t.TempDir()
 	check(t, unix.Mount("bpf", dir, "bpf", 0, ""))
 	t.Cleanup(func() { check(t, unix.Unmount(dir, 0)) })

@@ -9,12 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestAddMeetsAnExpiringEntry(t *testing.T) {
+	need.Root(t)
 	runtime.LockOSThread() // the namespace ends with the thread
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		t.Skip("needs root:", err)
+		t.Fatal(err)
 	}
 	client, task := netip.MustParseAddrPort("192.0.2.1:2000"), netip.MustParseAddrPort("10.0.0.2:80")
 	e := Entry{OneWay: true, Lifetime: time.Second}

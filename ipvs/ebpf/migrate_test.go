@@ -14,6 +14,7 @@ import (
 	"github.com/cilium/ebpf/btf"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // upgrade closes the balancer and loads a version with another layout. Its programs are not active yet.
@@ -284,9 +285,7 @@ func countFlows(t *testing.T, b *Balancer) (n int) {
 
 // The old layout has fields at other offsets. One field is smaller, one is missing and one is obsolete.
 func TestConversionFollowsNames(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for BPF")
-	}
+	need.Root(t)
 	specs, err := mapSpecs()
 	if err != nil {
 		t.Fatal(err)

@@ -1,14 +1,13 @@
 package ebpf
 
 import (
-	"os"
 	"testing"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestSupported(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root")
-	}
+	need.Root(t)
 	if err := Supported(); err != nil {
 		t.Error(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // A container with CAP_NET_ADMIN can make it impossible to set up its namespace. Nodes acknowledge no changes while Set fails.
@@ -57,9 +58,7 @@ func TestContainersThatFailInTurnDoNotFailSet(t *testing.T) {
 }
 
 func TestMarksAreReadWithALimit(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	marks := map[netip.Addr]uint32{netip.MustParseAddr("fd00::1"): markBase + 2}
 	for a := netip.MustParseAddr("10.0.0.1"); len(marks) < 1000; a = a.Next() {
 		marks[a] = markBase + 2*uint32(len(marks)+1)

@@ -4,12 +4,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestPanicInNamespaceIsAnError(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	ns, err := os.Open("/proc/self/ns/net")
 	if err != nil {
 		t.Fatal(err)

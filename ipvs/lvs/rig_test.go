@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ipvstest"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 const (
@@ -46,11 +47,9 @@ type container struct {
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	if err := Supported(); err != nil {
-		t.Skipf("SKIPPED: %v; make test-long STEP=kernels runs it on kernels that have it", err)
+		t.Skipf("%v; make test-long STEP=kernels runs it on kernels that have it", err)
 	}
 	r := &rig{t: t, vip: vip}
 	r.hub = r.namespace("hub")

@@ -2,7 +2,6 @@ package nat
 
 import (
 	"errors"
-	"os"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -14,12 +13,11 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ipvstest"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestConforms(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	ipvstest.Conform(t, func(t *testing.T) func() ipvstest.Holder {
 		runtime.LockOSThread() // never unlocked: the thread ends with the test
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ipvstest"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // within runs f on a thread in a network namespace; sockets that f opens stay there.
@@ -64,9 +65,7 @@ const client, firstBackend, lastBackend = 1, 2, 5
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	r := &rig{t: t, node: fmt.Sprintf("nat%d", os.Getpid()), b: New()}
 	add := func(ns string) {
 		r.sh("ip", "netns", "add", ns)

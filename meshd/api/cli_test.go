@@ -13,7 +13,7 @@ import (
 
 // TestOfficialClient runs Docker's own clients against the server.
 func TestOfficialClient(t *testing.T) {
-	for name, binary := range apitest.Clients() {
+	for name, binary := range apitest.Clients(t) {
 		t.Run(name, func(t *testing.T) {
 			c := apitest.NewCLI(t, binary)
 			c.Want(0, "meshd|20.10.24", "version")

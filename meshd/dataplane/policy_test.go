@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 type fakePolicy struct{ fails atomic.Bool }
@@ -77,9 +78,10 @@ func TestPolicyFiles(t *testing.T) {
 }
 
 func TestFullDiskKeepsNoOutdatedPolicy(t *testing.T) {
+	need.Root(t)
 	disk, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "nr_blocks=1"); err != nil {
-		t.Skip("needs root:", err)
+		t.Fatal(err)
 	}
 	defer unix.Unmount(disk, 0)
 	files, rebooted := newPolicyFiles(t.TempDir(), disk, log), newPolicyFiles(t.TempDir(), disk, log)
@@ -96,9 +98,10 @@ func TestFullDiskKeepsNoOutdatedPolicy(t *testing.T) {
 }
 
 func TestOnlyContainersStartedByHandNeedTheDisk(t *testing.T) {
+	need.Root(t)
 	disk := t.TempDir()
 	if err := unix.Mount("tmpfs", disk, "tmpfs", unix.MS_RDONLY, ""); err != nil {
-		t.Skip("needs root:", err)
+		t.Fatal(err)
 	}
 	defer unix.Unmount(disk, 0)
 	files := newPolicyFiles(t.TempDir(), disk, slog.New(slog.DiscardHandler))

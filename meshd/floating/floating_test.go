@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/overlay/floating/elect"
 	"github.com/meshd/meshd/overlay/floating/hook"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // parts stands in for the data plane and the Carrier.
@@ -52,9 +53,7 @@ type rig struct {
 }
 
 func newRig(t *testing.T) *rig {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	r := &rig{T: t, dir: t.TempDir(), addr: floating.Address{ID: "id", Addr: netip.MustParseAddr("192.0.2.10"), Candidates: []string{"self"}}}
 	runtime.LockOSThread() // never unlocked: the thread ends with the test
 	r.ok(unix.Unshare(unix.CLONE_NEWNET))

@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
@@ -27,9 +28,10 @@ func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
 // smallDisk mounts a file system of a few megabytes.
 func smallDisk(t *testing.T) string {
 	t.Helper()
+	need.Root(t)
 	dir := t.TempDir()
 	if err := unix.Mount("meshd-test", dir, "tmpfs", 0, "size=4m"); err != nil {
-		t.Skipf("SKIPPED: no file system can be mounted: %v", err)
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { noError(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 	return dir

@@ -38,7 +38,7 @@ func (n *movingNode) apply(m *protocol.Message) {
 // A node moves between managers that have read the store at different times. Its node list must always equal that of a new node.
 func TestSessionsResumeOnOtherManagers(t *testing.T) {
 	if testing.Short() {
-		t.Skip("SKIPPED: slow, and starts no goroutines")
+		t.Skip("slow, and starts no goroutines")
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	s, prop := storetest.New()

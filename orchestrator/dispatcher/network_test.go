@@ -136,7 +136,7 @@ func changeSomething(tx *store.Tx, rng *rand.Rand, step int) {
 // if it was built from the whole store. Sessions skip some commits, and some start again.
 func TestChangeSetIsComplete(t *testing.T) {
 	if testing.Short() {
-		t.Skip("SKIPPED: slow, and starts no goroutines")
+		t.Skip("slow, and starts no goroutines")
 	}
 	w := newTestCluster(t)
 	c := newCache(time.Now)

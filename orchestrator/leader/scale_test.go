@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // large runs the leader's control loops in real time, on a store with one user network. Its
@@ -212,9 +213,7 @@ func (l *large) settled(tasks int) {
 // TestManyServicesOnOneNetwork runs 1,000 services with 10 tasks each on a network of the
 // default size. Each task and service has its own address.
 func TestManyServicesOnOneNetwork(t *testing.T) {
-	if testing.Short() {
-		t.Skip("SKIPPED: takes seconds")
-	}
+	long.SkipShort(t)
 	const count = 1000
 	l := newLarge(t)
 	l.grow(count)

@@ -57,7 +57,7 @@ func TestRejectedTemplates(t *testing.T) {
 
 func TestOutputLimit(t *testing.T) {
 	if testing.Short() {
-		t.Skip("SKIPPED: slow, and starts no goroutines")
+		t.Skip("slow, and starts no goroutines")
 	}
 	double := strings.Repeat(`{{$x = printf "%s%s" $x $x}}`, 40)
 	for _, text := range []string{
@@ -123,7 +123,7 @@ func randomTemplate(r *rand.Rand, depth int) string {
 // The output and the memory for a template must be limited, whatever it contains.
 func TestRandomTemplatesStayWithinLimits(t *testing.T) {
 	if testing.Short() {
-		t.Skip("SKIPPED: slow, and starts no goroutines")
+		t.Skip("slow, and starts no goroutines")
 	}
 	const limit = 8 << 10
 	r := rand.New(rand.NewPCG(3, 4))

@@ -15,7 +15,7 @@ import (
 // removed nodes must stay blocked until their blocks expire.
 func TestBlockedNodes(t *testing.T) {
 	if testing.Short() {
-		t.Skip("SKIPPED: slow, and starts no goroutines")
+		t.Skip("slow, and starts no goroutines")
 	}
 	for _, level := range []store.Level{store.LevelFirst, store.LevelKinds} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { testBlockedNodes(t, level) })
@@ -89,7 +89,7 @@ func testBlockedNodes(t *testing.T, level store.Level) {
 // Earlier versions stored all removed nodes in one list, which may be too long for a log entry.
 func TestBlockedNodesOfEarlierVersions(t *testing.T) {
 	if testing.Short() {
-		t.Skip("SKIPPED: slow, and starts no goroutines")
+		t.Skip("slow, and starts no goroutines")
 	}
 	const listed = 50_000
 	now := time.Now()

@@ -35,7 +35,7 @@ func (c testCluster) put(key string, value []byte) {
 
 func TestMigrationKeepsEverythingInEachStep(t *testing.T) {
 	if testing.Short() {
-		t.Skip("SKIPPED: slow, and starts no goroutines")
+		t.Skip("slow, and starts no goroutines")
 	}
 	c := newTestCluster(t, &Cluster{}, newManager("a"))
 	files, now := map[string][]byte{}, time.Now()
@@ -86,7 +86,7 @@ func TestMigrationKeepsEverythingInEachStep(t *testing.T) {
 // The first release kept all removed nodes in one list, which may not fit into a batch.
 func TestMigrationOfLongList(t *testing.T) {
 	if testing.Short() {
-		t.Skip("SKIPPED: slow, and starts no goroutines")
+		t.Skip("slow, and starts no goroutines")
 	}
 	const listed = 20 * maxMigrated
 	cluster := &Cluster{Level: LevelKinds, BlockedNodes: map[string]time.Time{}}

@@ -12,17 +12,16 @@ import (
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // With userns-remap, a container's network namespace belongs to another user namespace.
 func TestQueriesOfRemappedContainers(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	container := exec.Command("sleep", "600")
 	container.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET}
 	if err := container.Start(); err != nil {
-		t.Skip("SKIPPED: no user namespaces:", err)
+		t.Skip("no user namespaces:", err)
 	}
 	t.Cleanup(func() { _, _ = container.Process.Kill(), container.Wait() })
 	ns, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", container.Process.Pid))
@@ -69,9 +68,7 @@ func TestQueriesOfRemappedContainers(t *testing.T) {
 }
 
 func TestConfinedContainerCannotReachTheEngine(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	err := link.InTemporaryNamespace(func() error {
 		if err := exec.Command("ip", "link", "set", "lo", "up").Run(); err != nil {
 			return err

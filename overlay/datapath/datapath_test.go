@@ -9,14 +9,14 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // loaded returns a data path in a temporary bpffs.
 func loaded(t *testing.T) (*Datapath, string) {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for eBPF")
-	}
+	need.Root(t)
 	dir := filepath.Join(t.TempDir(), "bpf")
 	if err := Mount(dir); err != nil {
 		t.Fatal(err)

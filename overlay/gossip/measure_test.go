@@ -19,7 +19,7 @@ import (
 func TestMeasure(t *testing.T) {
 	seconds, err := strconv.Atoi(os.Getenv("GOSSIP_MEASURE"))
 	if err != nil {
-		t.Skip("SKIPPED: a measurement, run with GOSSIP_MEASURE=<seconds>")
+		t.Skip("a measurement, run with GOSSIP_MEASURE=<seconds>")
 	}
 	for _, mult := range []int{2, 3, 4} {
 		for _, probe := range []time.Duration{200, 300} {

@@ -2,18 +2,16 @@ package link_test
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestDefaultGateways(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	err := link.InTemporaryNamespace(func() error {
 		for _, args := range []string{
 			"link add name a type veth peer name b", "link set dev a up", "link set dev b up", "addr add 192.0.2.1/24 dev a",

@@ -2,18 +2,16 @@ package link_test
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestLocalAddrs(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	var got []string
 	err := link.InTemporaryNamespace(func() error {
 		for _, args := range []string{

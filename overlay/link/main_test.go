@@ -1,16 +1,15 @@
 package link
 
 import (
-	"os"
 	"testing"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // withNetlink calls f with a connection to a new network namespace. It skips the test without root.
 func withNetlink(t *testing.T, f func(*Netlink) error) error {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	return InTemporaryNamespace(func() error {
 		c, err := Open()
 		if err != nil {

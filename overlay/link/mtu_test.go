@@ -3,20 +3,19 @@ package link
 import (
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // A team device does not let the MTU of its ports change. The node's end must follow the network nevertheless.
 func TestContainerCanRefuseAnMTU(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	const id = "abcdefabcdef"
 	supported := true
 	err := InTemporaryNamespace(func() error {
@@ -45,7 +44,7 @@ func TestContainerCanRefuseAnMTU(t *testing.T) {
 		return err
 	})
 	if !supported {
-		t.Skip("SKIPPED: this kernel has no team devices; make test-long STEP=kernels runs it on one that has")
+		t.Skip("this kernel has no team devices; make test-long STEP=kernels runs it on one that has")
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -54,9 +53,7 @@ func TestContainerCanRefuseAnMTU(t *testing.T) {
 
 // For an interface with hundreds of long names, the kernel's response exceeds the receive buffer of package netlink.
 func TestContainerWithManyNamesCannotKeepAnMTU(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	const id = "abcdefabcdef"
 	err := InTemporaryNamespace(func() error {
 		c, err := Open()

@@ -7,12 +7,12 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestProcessStaysInItsNamespace(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("network namespaces need root")
-	}
+	need.Network(t)
 	var all sync.WaitGroup
 	for range 16 { // more than there are idle threads
 		all.Go(func() {

@@ -3,18 +3,16 @@ package object
 import (
 	"log/slog"
 	"net/netip"
-	"os"
 	"os/exec"
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestReadRulesAfterChanges(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	err := link.InTemporaryNamespace(func() error {
 		k := NewKernel(nil, slog.New(slog.DiscardHandler), false)
 		holds := func(want bool, when string) error {

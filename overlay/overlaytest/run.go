@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // OwnRun mounts a separate /run for this process, which must have its own mount namespace. The sockets of its
@@ -30,9 +32,7 @@ func OwnRun(dir string) error {
 
 // OwnNamespace moves the test's goroutine, and the programs that it starts, to a new network namespace.
 func OwnNamespace(t testing.TB) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	runtime.LockOSThread() // the thread ends with the goroutine
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatal(err)

@@ -3,7 +3,6 @@ package wireguard
 import (
 	"bytes"
 	"net"
-	"os"
 	"os/exec"
 	"runtime"
 	"testing"
@@ -11,12 +10,12 @@ import (
 
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/tun"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestZeroChecksum(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: needs root")
-	}
+	need.Network(t)
 	runtime.LockOSThread() // the thread and its namespace end with the test
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatal(err)

@@ -6,7 +6,7 @@ set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 script=test/run/long.sh results=build/long limit=3h
 . test/run/steps.sh
-export MESHD_TEST_LONG=1
+export MESHD_TEST_LONG=1 MESHD_TEST_SETUP=full
 
 need() { make --no-print-directory "$@"; }
 e2e() { tests ./test/suites/e2e -v -parallel 1 -run "^Test($1)\$" "${@:2}"; }
@@ -104,7 +104,7 @@ step_renewals() { tests ./meshd/web/certificates -run TestYear -certificates.day
 # mail arrives at a real server
 step_messages() {
 	conda mailpit build/mailpit
-	tests ./meshd/notify/send
+	tests ./meshd/notify/send -mailpit
 }
 # people log in at Glewlwyd, and at imitations of all issuers in the manual
 step_sso() {
@@ -144,8 +144,6 @@ step_migration() {
 }
 # Debian machines with ufw, firewalld and the like, or those in HOSTS
 step_hosts() { test/suites/hosts/run.sh ${HOSTS:-}; }
-# the package is reproducible, and is installed, upgraded, removed and purged
-step_packages() { test/suites/hosts/packages.sh; }
 # setup, join, upgrade and undo on Debian machines, also beside a Docker swarm
 step_setup() {
 	test/suites/hosts/setup.sh
@@ -155,8 +153,8 @@ step_setup() {
 step_tutorial() { test/suites/hosts/release.sh; }
 # Ansible installs three machines and deploys a stack, and its second run changes nothing
 step_ansible() { test/suites/hosts/ansible.sh; }
-# make demo and make test, or GOALS, in a clone on a minimal Debian 13
-step_fresh() { env -u STEP -u MESHD_TEST_LONG test/run/fresh.sh make ${GOALS:-demo demo-down test}; }
+# make demo and make test-full, or GOALS, in a clone on a minimal Debian 13
+step_fresh() { env -u STEP -u MESHD_TEST_LONG -u MESHD_TEST_SETUP test/run/fresh.sh make ${GOALS:-demo demo-down test-full}; }
 # each fuzzer for two minutes, or FUZZTIME
 step_fuzz() { test/run/fuzz.sh; }
 # known vulnerabilities; skipped without the public database
@@ -174,16 +172,10 @@ step_steady() { need bench-steady; }
 # the steps leave nothing behind
 step_leftovers() { nothing_left; }
 
-passed() {
-	local result revision
-	read -r result _ revision 2>/dev/null <"$results/$1.result" && [ "$result" = ok ] && [[ -n ${RESUME:-} || $revision == "$started_at" ]]
-}
-
 check_names "$@"
 need tools || exit
 # A step that was narrowed must not count as passed in a later run.
 [ -z "${ARGS:-}${PAGES:-}${HOSTS:-}${NODES:-}${GOALS:-}${FUZZ:-}${FUZZTIME:-}${ROUNDS:-}${BASE:-}" ] || results+=/partial
-mkdir -p "$results"
 before=$(test/run/leftovers.sh) names=${*:-$(all_steps | grep -vx leftovers)}
 trap 'exit 130' INT
 for name in $names; do

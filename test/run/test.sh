@@ -1,58 +1,49 @@
 #!/usr/bin/env bash
-# Runs the steps of make test. No test runs a second time, and no result comes from Go's cache. build/test keeps the logs.
-#   run.sh            all steps but those that only CI adds
-#   run.sh ci         all steps
-#   run.sh STEP...    only these; "help" lists them. $ARGS goes to go test
+# Runs make test and make test-full. No test gets a second try, and no result comes from Go's cache. build/test keeps the logs.
+#   test.sh basic                 the steps of make test
+#   test.sh full                  the same, and then what they have left out
+#   test.sh full ci               also the steps that only CI has. It continues a make test that has passed on this revision
+#   test.sh basic|full STEP...    only these; "help" lists them. $ARGS goes to go test
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 script=test/run/test.sh results=build/test
 . test/run/steps.sh
 
-# light lists the packages whose tests can run at a low priority: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
-light() {
-	go list ./meshd ./certs/... ./cmd/... ./meshd/{access,api,backup,dashboard,observe,plan,problems,setup,web}/... ./orchestrator/... ./test/{arch,bench,compat,docs,forward,vulncheck}/... |
-		grep -vE '/(meshctl/lab|api/(networks|system)|web/proxy|orchestrator/(admission|consensus|agent/runner(/netns)?|transport/[a-z]+))$'
-}
+basic_steps=(units system cluster)
+# The suite comes first, since it takes the longest.
+data_plane=(./test/suites/dataplane ./overlay/... ./ipvs/... ./dns/...)
 
-# heavy lists the others. Those with the longest tests come first, so that none of them runs alone at the end.
-heavy() {
-	without_labs ./test/{dataplane,proxy} ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,agent/runner} ./meshd/membership ./overlay/gossip ./orchestrator/transport/rpc ./meshd/web/proxy ./test/bench/scale ./... |
-		grep -vxFf <(light)
-}
-
-# tests_except PATTERN is tests, and leaves those that match to make test-long. With $ARGS, the caller selects.
-tests_except() { if [ -n "${ARGS:-}" ]; then tests "${@:2}"; else tests -skip "$@"; fi; }
-
-# whole clusters through the built binaries, with the upgrade from the last release
-step_e2e() {
-	tests_except '^Test(Voting|Requests|BesideDockerSwarm|IPv6|Masking)$|^TestSequences$/^stacks|^TestNetworkCanBeSeen$/^doctor$' \
-		-parallel 3 ./test/suites/e2e/...
-}
-# the dashboard in Chromium
-step_dashboard() { tests ./test/suites/dashboard; }
-# the quick guides of the manual, or those in PAGES
+# all packages outside of the data plane
+step_units() { tests -p $(($(nproc) + 1)) $(without_labs ./... | grep -vxFf <(go list "${data_plane[@]}")); }
+# the data plane, in the kernel
+step_system() { tests -p "$(nproc)" "${data_plane[@]}"; }
+# one real cluster of three nodes: overlay, names, virtual IP, ingress, an update and a power cut
+step_cluster() { MESHD_TEST_SETUP=basic tests "${lab_suites[@]}"; }
+# test-full: the tests of packages that need engines, servers or the last release
+step_servers() { each_package_of_the_rest $(without_labs ./...); }
+# test-full: whole clusters through the built binaries, with the upgrade from the last release
+step_e2e() { rest_of ./test/suites/e2e -parallel 3; }
+# test-full: the dashboard in Chromium
+step_dashboard() { rest_of ./test/suites/dashboard; }
+# test-full: the quick guides of the manual, or those in PAGES
 step_guides() {
 	test/suites/docs/lab.sh ${PAGES:-compose stacks volumes volume-backups http http-access traefik data-path api backups upgrades}
 }
-# real databases lose no write in faults
-step_drills() { tests_except '^Test(Transfers|Operator)$' -parallel 3 ./test/suites/apps; }
-# projects behave as under Docker Compose, and move from it with their data
-step_compose() { tests ./test/suites/compose; }
-# updates lose no call
-step_churn() { tests ./test/suites/churn; }
-# packages that need the kernel or real time
-step_system() { tests -p $(($(nproc) * 2)) $(heavy); }
-# all other packages, with the promises to programs
-step_units() { tests -p 2 $(light); }
-# types, tests and bundle of the dashboard's scripts
+# test-full: real databases lose no write in faults
+step_drills() { rest_of ./test/suites/apps -parallel 3; }
+# test-full: projects behave as under Docker Compose, and move from it with their data
+step_compose() { rest_of ./test/suites/compose; }
+# test-full: updates lose no call
+step_churn() { rest_of ./test/suites/churn; }
+# test-full: the package is reproducible, and is installed, upgraded, removed and purged
+step_packages() { test/suites/hosts/packages.sh; }
+# test-full: types, tests and bundle of the dashboard's scripts
 step_ui() { meshd/dashboard/ui/check.sh; }
-# the data plane on Debian's kernels, in virtual machines
+# test-full: the data plane on Debian's kernels, in virtual machines
 step_kernels() { test/programs/vm/run.sh test; }
-# the steps leave nothing behind
-step_leftovers() { nothing_left; }
-# CI adds: the linters
+# CI: the linters
 step_lint() { make --no-print-directory lint; }
-# CI adds: the race detector, where goroutines share most
+# CI: the race detector, where goroutines share most
 step_race() {
 	# These mostly encode megabytes or walk through tables. Other steps run them, and the long run does with the detector.
 	local slow='TasksWithLarge.*|(Log|Status|RequestElement)Limit|RequestSizeLimits|MaxMessage|MapEntries.*AreLimited|OfficialClient|Roles|RolesOnOtherPaths'
@@ -61,8 +52,25 @@ step_race() {
 		./meshd/{membership,api,api/users,node,dataplane,floating/...,notify} ./meshd/web/{proxy/...,redirect,certificates,secrets} ./dns \
 		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission/...,agent,logs/...,store,transport/tunnel,liveness}
 }
-# CI adds: meshctl for macOS and Windows
+# CI: meshctl for macOS and Windows
 step_portable() { GOGC=400 DIST=$results/dist cmd/packaging/build.sh darwin/arm64 windows/amd64; }
+# the steps leave nothing behind
+step_leftovers() { nothing_left; }
+
+# rest_of PACKAGE FLAG... runs the tests of a package that make test has left out, or all of them if this run did not begin with make test.
+rest_of() {
+	local pattern=.
+	[ ! -e $results/left-out ] || pattern=$(awk -v package="$(go list "$1")" '$1 == package { print $2 }' $results/left-out)
+	tests "$@" -run "${pattern:?make test has left out nothing of $1}"
+}
+
+# each_package_of_the_rest is rest_of for several packages at once. Each needs its own go test, since tests of two may have the same name.
+each_package_of_the_rest() {
+	[ -e $results/left-out ] || { tests "$@"; return; }
+	export -f tests rest_of
+	cut -d ' ' -f 1 $results/left-out | grep -xFf <(printf '%s\n' "$@") |
+		results=$results outcomes=$outcomes xargs -n 1 -P $(($(nproc) + 1)) bash -o pipefail -c 'rest_of "$0"'
+}
 
 # lane NICENESS STEP... runs steps one after the other, beside the other lanes. Linux shares processors between sessions first (sched(7), "autogroup"),
 # so a lane needs a session of its own.
@@ -71,39 +79,70 @@ lane() {
 	ran+=("${@:2}")
 }
 
+# set_up installs and builds what make test (basic) or make test-full (full) needs, and tells the tests; see test/support/need.
+set_up() {
+	export MESHD_TEST_SETUP=$1
+	if [ "$1" = full ]; then
+		make --no-print-directory tools || exit
+	else
+		test/tools/setup.sh lab || echo "make test goes on, and skips the tests that need what is missing."
+		make --no-print-directory programs bin/tally || exit
+	fi
+	before=${before-$(test/run/leftovers.sh)}
+}
+
+run_basic() {
+	rm -rf $results
+	set_up basic
+	lane 0 units
+	lane 0 system cluster
+	wait
+}
+
 # Labs wait for timers much of the time, so several run at once, and what tolerates pauses gets the rest of the processors.
-run_all() {
-	local first
-	lane 10 ui ${1:+lint portable} units # units come last, since they can use all processors at the end
+run_rest() {
+	local first name files=()
+	set_up full
+	for name in "${basic_steps[@]}"; do files+=("$results/$name.tests"); done
+	bin/tally left-out "${files[@]}" >$results/left-out || exit
+	lane 10 ui ${1:+lint portable}
 	lane 0 e2e dashboard
 	first=$!
-	lane 0 guides drills compose
+	lane 0 guides drills compose packages
 	wait $first $!
 	lane 0 churn # alone: a task that waits for a processor for seconds loses calls, whatever the cluster does
 	wait $!
-	lane 0 system kernels ${1:+race}
+	lane 0 servers kernels ${1:+race}
 	wait
+}
+
+run_steps() {
+	local name setup=$1
+	check_names "${@:2}"
+	for name in "${@:2}"; do [[ " ${basic_steps[*]} leftovers " == *" $name "* ]] || setup=full; done
+	rm -rf $results
+	set_up "$setup"
+	for name in "${@:2}"; do step "$name"; ran+=("$name"); done
 }
 
 if [ "${1:-}" = --lane ]; then
 	echo "$2" 2>/dev/null >/proc/self/autogroup
 	for name in "${@:3}"; do
-		echo "starting $name, with its log in $results/$name.log"
-		output=$(step "$name") # in one piece
-		echo "$output"
+		step "$name" | sed -u "/^$/d; s/^/$(printf '%-10s' "$name")/"
 	done
 	exit
 fi
 
-[ "$*" = ci ] || check_names "$@"
-make --no-print-directory tools || exit
-rm -rf "$results"
-mkdir -p "$results"
-SECONDS=0 before=$(test/run/leftovers.sh) ran=()
+ran=()
 trap 'for job in $(jobs -pr); do kill -- "-$job"; done' EXIT
-case $* in
-'' | ci) run_all "$@" ;;
-*) for name; do step "$name"; ran+=("$name"); done ;;
+case ${*:?usage: test.sh basic|full [STEP...]} in
+basic) run_basic ;;
+full) run_basic; run_rest ;;
+*\ ci)
+	if passed "${basic_steps[@]}"; then ran=("${basic_steps[@]}"); else run_basic; fi
+	run_rest ci
+	;;
+*) run_steps "$@" ;;
 esac
 step leftovers
 summarize "${ran[@]}" leftovers

@@ -14,6 +14,7 @@ if [ ${#missing[@]} -gt 0 ]; then
 	source=$(mktemp -d)
 	trap 'rm -rf "$source"' EXIT
 	git archive "$commit" | tar -x -C "$source"
+	[ -d "$source/test/bench/scale" ] || missing=("${missing[@]/bench\/scale/scale}") # its place up to e07b89ce
 	CGO_ENABLED=0 go build -C "$source" -o "$dir/" "${missing[@]}"
 fi
 ln -sf ../restic/restic "$dir/meshd-restic" # of make build

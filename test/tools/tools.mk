@@ -1,18 +1,21 @@
 # The programs and images that tests need. None is installed on the machine, and none is a dependency of this module.
 
-.PHONY: tools last-release engine compose-images bin/vm
+.PHONY: tools last-release engine compose-images bin/vm bin/tally
 TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar apps/databases.tar apps/sql.tar manual/registry manual/internet \
 	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble ntfy/usr/bin/ntfy \
 	proxy/usr/bin/node issuers/node_modules projects/docker-compose projects/store-1.tar projects/store-2.tar wireguard/usr/bin/wg-quick)
 
 # The machine's packages and their lists come first, since apt changes them for one caller at a time.
-tools: go-is-there ## all that go test needs: engines, images, servers and a browser
+tools: go-is-there ## all that make test-full needs: engines, images, servers and a browser
 	@test/tools/setup.sh lab tests browser
 	@bash -ec '. test/tools/images.sh; need_lists'
-	@$(MAKE) -s -j 4 build voting-images guestbook-images $(TOOLS) last-release
+	@$(MAKE) -s -j 4 build bin/tally voting-images guestbook-images $(TOOLS) last-release
 
 last-release:
 	@test/tools/build-revision.sh "$$(cat test/last-release)" >/dev/null
+
+bin/tally: go-is-there
+	@go build -o $@ ./test/run/tally
 
 bin/vm: go-is-there
 	@test/programs/vm/setup.sh
@@ -144,5 +147,6 @@ build/old-engine/dockerd: test/tools/engine.sh
 	@echo "unpacking the Docker Engine of Debian 12 below build/old-engine"
 	@test/tools/engine.sh bookworm build/old-engine
 
+# From Debian 12, whose programs run on every later system. Ubuntu 24.04 has no openresolv.
 build/wireguard/usr/bin/wg-quick:
-	@test/tools/unpack.sh build/wireguard wireguard-tools wireguard-go openresolv
+	@test/tools/suite.sh bookworm test/tools/unpack.sh build/wireguard wireguard-tools wireguard-go openresolv

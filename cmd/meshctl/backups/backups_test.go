@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/backup"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestWriteBackup(t *testing.T) {
@@ -63,9 +64,10 @@ func TestWriteBackup(t *testing.T) {
 
 // In /tmp, another user may have put a link or a pipe in the place of the backup.
 func TestWriteBackupInSharedDirectory(t *testing.T) {
+	need.Root(t)
 	for _, setting := range []string{"symlinks", "fifos"} {
-		if on, err := os.ReadFile("/proc/sys/fs/protected_" + setting); err != nil || on[0] == '0' || os.Getuid() != 0 {
-			t.Skipf("SKIPPED: needs root, and a kernel that protects %s", setting)
+		if on, err := os.ReadFile("/proc/sys/fs/protected_" + setting); err != nil || on[0] == '0' {
+			t.Skipf("needs a kernel that protects %s", setting)
 		}
 	}
 	private, shared := t.TempDir(), t.TempDir()

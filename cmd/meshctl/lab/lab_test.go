@@ -20,6 +20,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // TestMain contains four programs: the tests, a node's init, a substitute for meshd that only
@@ -72,21 +73,12 @@ func standIn(socket string) error {
 	}))
 }
 
-func needRoot(t *testing.T) {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: namespaces")
-	}
-	if _, err := exec.LookPath("dockerd"); err != nil {
-		t.Skip("needs a Docker Engine on this machine: make setup")
-	}
-}
-
 // bareLab creates a lab with the substitute for meshd. After the test, it checks that nothing of
 // the lab remains.
 func bareLab(t *testing.T, suffix string, nodes int) *Lab {
 	t.Helper()
-	needRoot(t)
+	need.Engine(t)
+	need.Full(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -407,7 +399,8 @@ func TestTwoLabs(t *testing.T) {
 
 // After a crash of `lab up`, the record exists, and everything else may or may not exist.
 func TestDownAfterCrash(t *testing.T) {
-	needRoot(t)
+	need.Engine(t)
+	need.Full(t)
 	name := fmt.Sprintf("lab%dc", os.Getpid())
 	l := &Lab{name: name}
 	steps := []struct {

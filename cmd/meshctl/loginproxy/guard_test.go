@@ -6,11 +6,12 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"runtime"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestOnlyTheDashboardsOwnPageIsServed(t *testing.T) {
@@ -85,9 +86,7 @@ func TestSecurityHeaders(t *testing.T) {
 
 // Other users of the machine can connect to the port, too.
 func TestOtherUsersAreRejected(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root can open a connection of another user")
-	}
+	need.Root(t)
 	s, address := newAPI(t).serve(t, func(*Config) {})
 	for uid, want := range map[int]int{0: http.StatusSeeOther, 65534: http.StatusForbidden} {
 		connected := make(chan net.Conn)

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestJoinScript(t *testing.T) {
@@ -40,10 +42,8 @@ func (u unlocker) Write(p []byte) (int, error) {
 
 // TestInstallWithDpkg runs the real dpkg on a directory of its own.
 func TestInstallWithDpkg(t *testing.T) {
-	dpkg, err := exec.LookPath("dpkg")
-	if err != nil {
-		t.Skip(err)
-	}
+	need.Programs(t, "dpkg", "dpkg-deb")
+	dpkg, _ := exec.LookPath("dpkg")
 	m := newMachines(t, "")
 	m.stub("dpkg", "exec "+dpkg+` --root="$STUBS/root" --log=/dev/null --force-not-root --force-unsafe-io "$@"`)
 	m.write("root/var/lib/dpkg/status", "")

@@ -2,17 +2,15 @@ package nodes
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/connect"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestSudoUser(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	need.Root(t)
 	for name, value := range map[string]string{"SUDO_UID": "65534", "SUDO_GID": "65533", "SUDO_USER": "nobody", agentVariable: "/kept"} {
 		t.Setenv(name, value)
 	}

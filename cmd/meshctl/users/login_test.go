@@ -33,6 +33,7 @@ func (p person) Write(b []byte) (int, error) {
 }
 
 func TestTrustAndLogin(t *testing.T) {
+	clients := apitest.Clients(t)
 	for _, name := range []string{"GITHUB_ACTIONS", "GITHUB_ENV", "GITLAB_CI", "ACTIONS_ID_TOKEN_REQUEST_URL", "ACTIONS_ID_TOKEN_REQUEST_TOKEN", tokenVariable} {
 		t.Setenv(name, "")
 	}
@@ -90,10 +91,7 @@ func TestTrustAndLogin(t *testing.T) {
 	if env, _ := os.ReadFile(home + "/env"); !strings.Contains(string(env), "\n"+dir+"\n") {
 		t.Errorf("later steps get %q, want %s in it", env, dir)
 	}
-	for _, docker := range apitest.Clients() {
-		if _, err := os.Stat(docker); err != nil {
-			t.Skipf("no Docker client at %s; make tools unpacks it", docker)
-		}
+	for _, docker := range clients {
 		cmd := exec.Command(docker, "service", "ls")
 		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "DOCKER_HOST=tcp://" + host, "DOCKER_TLS_VERIFY=1", "DOCKER_CERT_PATH=" + dir}
 		if out, err := cmd.CombinedOutput(); err != nil {

@@ -4,13 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/support/built"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // CLI runs one of Docker's own clients against the server.
@@ -21,16 +20,14 @@ type CLI struct {
 }
 
 // Clients returns the paths of the oldest and the newest client that make tools unpacks, by the name of their engine.
-func Clients() map[string]string {
-	return map[string]string{"old-engine": built.Path("old-engine/docker"), "engine": built.Path("engine/docker")}
+func Clients(t *testing.T) map[string]string {
+	t.Helper()
+	return map[string]string{"old-engine": need.Tool(t, "old-engine/docker"), "engine": need.Tool(t, "engine/docker")}
 }
 
-// NewCLI returns a client for a new server. It skips the test if the binary does not exist.
+// NewCLI returns a client for a new server.
 func NewCLI(t *testing.T, binary string) CLI {
 	t.Helper()
-	if _, err := os.Stat(binary); err != nil {
-		t.Skipf("no Docker client at %s; make tools unpacks it", binary)
-	}
 	return CLI{Rig: New(t), binary: binary, config: t.TempDir()}
 }
 

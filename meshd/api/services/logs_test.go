@@ -115,7 +115,7 @@ func TestLogsOfAnUnreachableNode(t *testing.T) {
 }
 
 func TestLogsWithOfficialClient(t *testing.T) {
-	for name, binary := range apitest.Clients() {
+	for name, binary := range apitest.Clients(t) {
 		t.Run(name, func(t *testing.T) {
 			c := apitest.NewCLI(t, binary)
 			createServiceWithLogs(c.Rig, someLines())

@@ -15,7 +15,7 @@ import (
 )
 
 func TestDeploysKeepScaledReplicas(t *testing.T) {
-	c := apitest.NewCLI(t, apitest.Clients()["engine"])
+	c := apitest.NewCLI(t, apitest.Clients(t)["engine"])
 	c.Control.Upgrade(t)
 	web := func() *store.Service { return c.Control.Service("shop_web") }
 	grow := func(n int) {
@@ -76,7 +76,7 @@ func TestDeploysKeepScaledReplicas(t *testing.T) {
 }
 
 func TestScaleIsRefused(t *testing.T) {
-	c := apitest.NewCLI(t, apitest.Clients()["engine"])
+	c := apitest.NewCLI(t, apitest.Clients(t)["engine"])
 	count := 0
 	create := func(flags, refusal string) {
 		count++

@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sys/unix"
@@ -129,9 +130,7 @@ func (n *node) connect(published bool) (client *net.TCPConn, server net.Conn) {
 }
 
 func TestSocketsDecideWhatIsOpen(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	need.Network(t)
 	n := newNode(t)
 	for _, published := range []bool{false, true} {
 		client, server := n.connect(published)
@@ -262,9 +261,7 @@ func TestFilledVolumeAlsoStopsEarlierLeaders(t *testing.T) {
 }
 
 func TestSilentClientsAreProbed(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	need.Network(t)
 	n := newNode(t)
 	_, server := n.connect(true)
 	n.must(server.(*net.TCPConn).SetKeepAlive(false))

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"flag"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func listen(t *testing.T) net.Listener {
@@ -39,10 +41,8 @@ func freeAddr(t *testing.T) string {
 // start runs a program below build until the test ends, and waits until it listens.
 func start(t *testing.T, addrs []string, program string, args ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "../../../build/"+program, args...)
-	if err := cmd.Start(); os.IsNotExist(err) {
-		t.Skipf("no %s: make test-long STEP=messages", program)
-	} else if err != nil {
+	cmd := exec.CommandContext(t.Context(), need.Tool(t, program), args...)
+	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { cmd.Wait() })
@@ -92,7 +92,12 @@ func TestNtfy(t *testing.T) {
 	wantError(t, parse(t, "ntfy+http://"+addr+"/open/sesame").Send(t.Context(), crashes(1)), "page not found")
 }
 
+var withMailpit = flag.Bool("mailpit", false, "send mail to the Mailpit in build/mailpit")
+
 func TestMailpit(t *testing.T) {
+	if !*withMailpit {
+		t.Skip("make test-long STEP=messages runs this test")
+	}
 	_, cert := trustedCertificate(t)
 	t.Setenv("MP_SMTP_AUTH", "me@example.com:open/sesame")
 	for scheme, flag := range map[string]string{"smtp": "--smtp-require-starttls", "smtps": "--smtp-require-tls"} {

@@ -26,6 +26,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 const vip, vip6 = "127.9.0.1:80", "[fd00::9]:80"
@@ -74,9 +75,7 @@ func (c *container) addCaller(name string) (ns *os.File) {
 }
 
 func newContainer(t *testing.T) *container {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	t.Parallel()
 	c := &container{node: newNode(t)}
 	c.ns = c.addCaller("front")

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 var vips = []netip.AddrPort{netip.MustParseAddrPort("10.0.1.2:80"), netip.MustParseAddrPort("[fd01::2]:80")}
@@ -36,13 +37,11 @@ func must(t *testing.T, err error) {
 }
 
 func newContainer(t *testing.T) container {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	cmd := exec.Command("sleep", "600")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET}
 	if err := cmd.Start(); err != nil {
-		t.Skip("SKIPPED: no user namespaces:", err)
+		t.Skip("no user namespaces:", err)
 	}
 	ns, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", cmd.Process.Pid))
 	t.Cleanup(func() { _, _, _ = cmd.Process.Kill(), cmd.Wait(), ns.Close() })

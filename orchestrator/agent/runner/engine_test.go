@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // testEngine is a Docker Engine for the tests, without networking.
@@ -46,12 +47,8 @@ func newEngine(t *testing.T) *testEngine {
 // newEmptyEngine starts an engine without images.
 func newEmptyEngine(t *testing.T) *testEngine {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: an engine of its own needs root")
-	}
-	if _, err := exec.LookPath("dockerd"); err != nil {
-		t.Skip("SKIPPED: no dockerd on this machine")
-	}
+	need.Engine(t)
+	need.Full(t)
 	long.SkipShort(t)
 	dir, err := os.MkdirTemp("", "runner") // sockets need a short path
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // subIDs maps a container's root to one ID, and all others to a second range.
@@ -34,7 +35,7 @@ func (f *fixture) readsSecret(t *testing.T, taskID string) {
 // TestUsernsRemap restarts the engine with userns-remap, under a runner that has seen it without. Only the engine sees the test's ranges.
 func TestUsernsRemap(t *testing.T) {
 	if _, err := os.Stat("/etc/subuid"); err != nil {
-		t.Skip("SKIPPED:", err)
+		t.Skip(err)
 	}
 	f := newFixture(t)
 	f.readsSecret(t, "plain")
@@ -55,7 +56,7 @@ func TestUsernsRemap(t *testing.T) {
 // TestSELinux needs a machine on which SELinux enforces a policy for containers.
 func TestSELinux(t *testing.T) {
 	if mode, _ := os.ReadFile("/sys/fs/selinux/enforce"); string(mode) != "1" {
-		t.Skip("SKIPPED: SELinux does not enforce a policy on this machine")
+		t.Skip("SELinux does not enforce a policy on this machine")
 	}
 	f := newFixture(t)
 	f.engine.stop(t)
@@ -65,9 +66,7 @@ func TestSELinux(t *testing.T) {
 }
 
 func TestFilesGetTheLabelOfTheirContainer(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: only root can label files")
-	}
+	need.Root(t)
 	r := newFailingEngine(t, nil)
 	task := runnertest.Task("t1")
 	runnertest.Give(&task, "secret", "a", "sesame")
@@ -79,7 +78,7 @@ func TestFilesGetTheLabelOfTheirContainer(t *testing.T) {
 		label := make([]byte, 256)
 		n, err := unix.Getxattr(filepath.Join(r.files.MemoryDir, "t1", name), "security.selinux", label)
 		if errors.Is(err, unix.ENOTSUP) {
-			t.Skip("SKIPPED: this kernel keeps no labels")
+			t.Skip("this kernel keeps no labels")
 		}
 		if got := strings.TrimRight(string(label[:max(n, 0)]), "\x00"); got != testMountLabel {
 			t.Errorf("file %s has the label %q (%v), want %q", name, got, err, testMountLabel)

@@ -21,14 +21,13 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/attach/netopt"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // If Prepare creates no container, the agent does not call Remove. So the secrets must be gone
 // when Prepare returns, even if the agent will try again.
 func TestFailedPrepareLeavesNoFiles(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: only root can give the files of secrets an owner")
-	}
+	need.Root(t)
 	for name, tt := range map[string]struct {
 		// fail maps the end of a request's path to the engine's error.
 		fail  map[string]engineFailure
@@ -111,7 +110,7 @@ func newFailingEngine(t *testing.T, fail map[string]engineFailure) *Runtime {
 	t.Helper()
 	memory, err := os.MkdirTemp("/dev/shm", "runner") // on another file system, the runner would mount a tmpfs
 	if err != nil {
-		t.Skip("SKIPPED: no directory in memory: ", err)
+		t.Skip("no directory in memory: ", err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(memory) })
 	return onFakeEngine(t, Config{MemoryDir: memory}, func(w http.ResponseWriter, r *http.Request) {

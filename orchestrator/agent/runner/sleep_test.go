@@ -170,7 +170,7 @@ func (r *sleepRig) postgres() {
 	long.Only(r.T)
 	bin, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if len(bin) == 0 {
-		r.Skip("SKIPPED: no PostgreSQL on this machine")
+		r.Skip("no PostgreSQL on this machine")
 	}
 	s := r.spec()
 	s.Mounts = []mount.Mount{{Type: mount.TypeTmpfs, Target: "/pg"}}

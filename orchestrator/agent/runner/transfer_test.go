@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
@@ -27,6 +26,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 const baseSize = 1 << 20
@@ -43,10 +43,7 @@ type imageNode struct {
 
 // newImageNode starts an engine that a target of make has unpacked.
 func newImageNode(t *testing.T, target string) *imageNode {
-	dir, _ := filepath.Abs("../../../build/" + target)
-	if _, err := os.Stat(dir); err != nil {
-		t.Skip("SKIPPED: it needs make tools")
-	}
+	dir := need.Tool(t, target)
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	n := &imageNode{Client: newEmptyEngine(t).api}
 	n.store = transfer.New(transfer.Config{Engine: func() transfer.Engine { return n }, Dir: t.TempDir()})
@@ -289,7 +286,7 @@ func TestImagesTravelBetweenStores(t *testing.T) {
 // testVariantsTravel passes on images of which the first node has only one variant.
 func testVariantsTravel(t *testing.T, path ...*imageNode) {
 	if best := transfer.BestPlatform(); !strings.Contains(best, "amd64/") || strings.HasSuffix(best, "v1") {
-		t.Skip("SKIPPED: it needs a processor with amd64/v2")
+		t.Skip("it needs a processor with amd64/v2")
 	}
 	for present, runs := range map[string]bool{"": true, "v2": true, "v9": false} {
 		version := "variant " + present

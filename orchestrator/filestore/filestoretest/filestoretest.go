@@ -14,16 +14,13 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
-	"github.com/meshd/meshd/test/support/built"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // Bucket starts an S3 server and returns a folder in one of its buckets. `make tools` builds the server.
 func Bucket(t *testing.T) store.ObjectStore {
 	t.Helper()
-	program := built.Path("s3/versitygw")
-	if _, err := os.Stat(program); err != nil {
-		t.Skip("no S3 server: make tools")
-	}
+	program := need.Tool(t, "s3/versitygw")
 	addr := rpctest.FreeAddr(t)
 	data, side, users := t.TempDir(), t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(users, "users.json"), []byte(`{"accessAccounts":{"writer":{"access":"writer","secret":"sec/ret+","role":"user"}}}`), 0o600); err != nil {

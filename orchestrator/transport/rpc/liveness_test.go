@@ -40,7 +40,7 @@ func TestTCPDetectsDeadHost(t *testing.T) {
 			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &dropAll})
 		}))
 		if errors.Is(err, unix.EPERM) {
-			t.Skip("SKIPPED: this kernel lets only root filter TCP sockets")
+			t.Skip("this kernel lets only root filter TCP sockets")
 		}
 		noError(t, err)
 	})

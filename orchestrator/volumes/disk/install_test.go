@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 var loopDevices = flag.Bool("disk.loop", false, "use loop devices, which lose unsynced data in a power cut and can run full; needs root")
@@ -182,9 +183,10 @@ func TestDamagedJournal(t *testing.T) {
 }
 
 func TestBoundDirectoryWithoutAttributes(t *testing.T) {
+	need.Root(t)
 	r, dir := newRig(t), t.TempDir()
 	if err := unix.Mount("ramfs", dir, "ramfs", 0, ""); err != nil {
-		t.Skip("needs root:", err)
+		t.Fatal(err)
 	}
 	defer unix.Unmount(dir, unix.MNT_DETACH)
 	write(dir, "old")

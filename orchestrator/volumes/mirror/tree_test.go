@@ -15,6 +15,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // tick exceeds the step of the kernel's coarse clock.
@@ -30,9 +32,7 @@ func check(t testing.TB, errs ...error) {
 }
 
 func needRoot(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	need.Root(t)
 }
 
 // memoryDir returns a directory whose sync does not wait for other tests, if the kernel's tmpfs has all attributes.

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // A container may read its resolv.conf at any moment.
@@ -51,9 +53,10 @@ func TestReadersNeverSeeAnEmptyFile(t *testing.T) {
 }
 
 func TestFullDiskKeepsTheFormerText(t *testing.T) {
+	need.Root(t)
 	dir := t.TempDir()
 	if err := unix.Mount("small", dir, "tmpfs", 0, "size=16k"); err != nil {
-		t.Skip("SKIPPED: needs root to mount a small file system: ", err)
+		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		if err := unix.Unmount(dir, 0); err != nil {
@@ -108,7 +111,7 @@ func TestGuardPreventsLeases(t *testing.T) {
 	}
 	release, err := lease()
 	if err != nil {
-		t.Skip("SKIPPED: the file system has no leases: ", err)
+		t.Skip("the file system has no leases: ", err)
 	}
 	if err := Write(path, []byte("nameserver 10.255.0.2\n"), 0o644); !errors.Is(err, ErrLeased) {
 		t.Errorf("write during a lease: %v", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/floating/elect"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // rig is a gateway with a bridge, and two nodes on it.
@@ -34,9 +35,7 @@ type box struct {
 }
 
 func bothVersions(t *testing.T, f func(*rig)) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	t.Parallel()
 	for name, r := range map[string]*rig{"IPv4": {subnet: "192.0.2.", suffix: "/24"}, "IPv6": {subnet: "2001:db8::", suffix: "/64 nodad"}} {
 		t.Run(name, func(t *testing.T) {
@@ -140,7 +139,7 @@ func (b *box) addOrSkip(device ...string) {
 	b.in()
 	out, err := exec.Command("ip", append([]string{"link", "add", "name"}, device...)...).CombinedOutput()
 	if strings.Contains(string(out), "Unknown device type") {
-		b.r.Skipf("SKIPPED: the kernel lacks %v", device)
+		b.r.Skipf("the kernel lacks %v", device)
 	}
 	b.r.ok(err)
 }

@@ -2,11 +2,11 @@ package firewall
 
 import (
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/meshd/meshd/overlay/overlaytest"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // firewall is a network namespace with iptables' tables as Docker creates them. The test's thread runs in it.
@@ -23,9 +23,7 @@ func newFirewall(t *testing.T, v6 bool) *firewall {
 	if v6 {
 		f.cmd = "ip6tables-nft"
 	}
-	if _, err := exec.LookPath(f.cmd); err != nil {
-		t.Skipf("SKIPPED: no %s here", f.cmd)
-	}
+	need.Programs(t, f.cmd)
 	return f
 }
 

@@ -1,19 +1,17 @@
 package firewall
 
 import (
-	"os"
 	"testing"
 
 	"github.com/google/nftables"
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/table"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestGenerationCountsChanges(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	err := link.InTemporaryNamespace(func() error {
 		generation := func() uint32 {
 			t.Helper()

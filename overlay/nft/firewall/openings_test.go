@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/google/nftables"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // openAll reconciles our rules in the firewall, as the overlay does, and reports whether it changed anything.
@@ -69,11 +71,9 @@ func eachVariant(t *testing.T, test func(f *firewall)) {
 	t.Run("legacy", func(t *testing.T) {
 		eachFamily(t, func(f *firewall) {
 			f.cmd = strings.Replace(f.cmd, "-nft", "-legacy", 1)
-			if _, err := exec.LookPath(f.cmd); err != nil {
-				f.t.Skipf("SKIPPED: no %s here", f.cmd)
-			}
+			need.Programs(f.t, f.cmd)
 			if out, err := exec.Command(f.cmd, "-S").CombinedOutput(); err != nil {
-				f.t.Skipf("SKIPPED: the kernel has no tables of %s: %s", f.cmd, out)
+				f.t.Skipf("the kernel has no tables of %s: %s", f.cmd, out)
 			}
 			test(f)
 		})

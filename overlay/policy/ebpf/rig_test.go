@@ -2,7 +2,6 @@ package ebpf
 
 import (
 	"net/netip"
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -12,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/policy"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // fate is what a stage does with a packet.
@@ -44,9 +44,7 @@ type rig struct {
 
 func newRig(t testing.TB) *rig {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for BPF")
-	}
+	need.Root(t)
 	dir := t.TempDir()
 	r := &rig{t: t, path: filepath.Join(dir, "stages")}
 	r.must(datapath.Mount(dir))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // TestMain runs the program itself when a test starts it as a child process.
@@ -27,9 +28,7 @@ func TestMain(m *testing.M) {
 
 // TestSmallCluster runs the whole measurement with a small cluster.
 func TestSmallCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("SKIPPED: takes seconds")
-	}
+	long.SkipShort(t)
 	var out bytes.Buffer
 	s := scenario{
 		dir: t.TempDir(), nodes: 10, services: 4, replicas: 5, large: 20, networks: 2, configs: 3, rules: 200, trials: 2, parallelism: 10,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // running reports whether the command line of a process contains all the words.
@@ -31,9 +32,8 @@ func running(words ...string) bool {
 
 func TestLeavesNoProcess(t *testing.T) {
 	long.Only(t)
-	if _, err := os.Stat("../../../build/vm/6.12/vmlinuz"); err != nil || os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root and test/programs/vm/setup.sh")
-	}
+	need.Root(t)
+	need.Tool(t, "vm/6.12/vmlinuz")
 	t.Setenv("CGO_ENABLED", "0")
 	vm := filepath.Join(t.TempDir(), "vm")
 	if out, err := exec.Command("go", "build", "-o", vm).CombinedOutput(); err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 var (
@@ -29,9 +30,8 @@ func TestMain(m *testing.M) {
 
 // chooseSeed returns the seed of a drill, or skips it if it cannot run. Drills mostly wait, and so run beside each other.
 func chooseSeed(t *testing.T) uint64 {
-	if os.Getuid() != 0 || testing.Short() {
-		t.Skip("SKIPPED: the drills need root, and are not short")
-	}
+	need.Lab(t)
+	need.Full(t)
 	if *stepsFlag == 0 { // the operator's disks change PATH
 		t.Parallel()
 	}

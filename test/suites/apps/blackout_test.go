@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // blackout is a drill whose nodes lose unsynced data. meshd has a disk of its own, so that the syncs of other programs do not hide a missing one.
@@ -31,9 +32,8 @@ type blackout struct {
 
 func TestBlackout(t *testing.T) {
 	long.Only(t)
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: the drills need root")
-	}
+	need.Lab(t)
+	need.Full(t)
 	b := newBlackout(t)
 	defer func() {
 		if t.Failed() {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 var (
@@ -56,6 +57,7 @@ type operator struct {
 }
 
 func TestOperator(t *testing.T) {
+	long.Only(t)
 	seed := chooseSeed(t)
 	t.Logf("to repeat these steps: -run TestOperator -apps.seed=%d -apps.steps=%d -apps.only=%q", seed, *stepsFlag, *onlyFlag)
 	o := &operator{drill: &drill{t: t}, databases: []*database{newDatabase("mariadb"), newDatabase("sqlite")}}

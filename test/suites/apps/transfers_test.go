@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/support/long"
 )
 
 var everyCutFlag = flag.Bool("apps.every-cut", false, "cut the power of each party in each phase of each transfer, instead of once in each transfer")
@@ -47,6 +49,7 @@ type transfers struct {
 }
 
 func TestTransfers(t *testing.T) {
+	long.Only(t)
 	seed := chooseSeed(t)
 	t.Logf("to repeat these cuts: -apps.seed=%d", seed)
 	rng := rand.New(rand.NewPCG(seed, seed))

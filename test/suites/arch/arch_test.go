@@ -53,7 +53,7 @@ func folderRules() []folderRule {
 		{"cmd/meshctl/projects", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/protocol/feature", "orchestrator/store", "orchestrator/tasklife"}, "it polls the API, and reads dependencies and features as the leader does"},
 		{"cmd", []string{"meshd", "orchestrator/label"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
 		{"examples", nil, "applications do not depend on the platform that they run on"},
-		{"test/support/built", nil, "the tests of every package import it"},
+		{"test/support/need", nil, "the tests of every package import it"},
 		{"test/support/eventually", nil, "the tests of every package import it"},
 		{"test/support/long", nil, "the tests of every package import it"},
 		{"test", []string{"meshd", "orchestrator", "overlay", "dns", "ipvs", "certs", "cmd"}, "tests may use every part"},
@@ -153,7 +153,7 @@ func folderProblems(f file) []string {
 	var problems []string
 	for _, imported := range f.imports {
 		folder, ours := strings.CutPrefix(imported, module+"/")
-		if withinAny(folder, []string{"test/support/built", "test/support/eventually", "test/support/example", "test/support/fields", "test/support/long"}) && (f.test || slices.Contains(f.imports, "testing")) {
+		if withinAny(folder, []string{"test/support/need", "test/support/eventually", "test/support/example", "test/support/fields", "test/support/long"}) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue
 		}
 		if f.test && f.folder == "cmd/meshctl" && withinAny(folder, []string{"orchestrator/store", "orchestrator/protocol/feature"}) {

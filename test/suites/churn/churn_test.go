@@ -5,12 +5,12 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // parameters are the flags of a run. The same seed leads to the same steps.
@@ -39,9 +39,8 @@ func flags() parameters {
 var given = flags()
 
 func TestChurn(t *testing.T) {
-	if os.Getuid() != 0 || testing.Short() {
-		t.Skip("SKIPPED: the churn test needs root, and is not short")
-	}
+	need.Lab(t)
+	need.Full(t)
 	seed := *given.seed
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano())

@@ -14,7 +14,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/support/built"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // The ways to run a project.
@@ -47,7 +47,7 @@ func (s side) save(file, text string) { s.site.save(s.machine(), s.project+"/"+f
 func (s side) compose(args ...string) result {
 	socket, program := s.nodes[0].Socket, []string{meshctl(), "compose"}
 	if s.mode == byCompose {
-		socket, program = s.nodes[0].Engine, []string{cmp.Or(os.Getenv("COMPOSE"), built.Path("projects/docker-compose"))}
+		socket, program = s.nodes[0].Engine, []string{cmp.Or(os.Getenv("COMPOSE"), need.Path("build/projects/docker-compose"))}
 	}
 	return s.site.run(s.machine(), s.project, socket, slices.Concat(program, args)...)
 }

@@ -18,13 +18,13 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/support/built"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 var (
-	binFlag      = flag.String("compose.bin", built.Path("../bin"), "absolute path of the directory with meshd and meshctl")
+	binFlag      = flag.String("compose.bin", need.Path("bin"), "absolute path of the directory with meshd and meshctl")
 	patienceFlag = flag.Duration("compose.patience", time.Minute, "limit of each wait; a command may take three times as long")
 )
 
@@ -61,9 +61,8 @@ type node struct {
 
 // newSite starts nodes, and makes the first one a cluster.
 func newSite(t testing.TB, nodes int) *site {
-	if os.Getuid() != 0 || testing.Short() {
-		t.Skip("SKIPPED: labs need root, and are not short")
-	}
+	need.Lab(t)
+	need.Full(t)
 	dir, name := t.TempDir(), labname.Of("compose")
 	s := &site{t: t, srv: filepath.Join(dir, lab.Client)}
 	must(t, os.Mkdir(s.srv, 0o755))
@@ -100,7 +99,7 @@ func (s *site) load(images ...string) {
 		if _, err := s.nodes[0].engine.ImageInspect(s.t.Context(), "localhost/"+image); err == nil {
 			continue
 		}
-		if err := s.Load(s.t.Context(), built.Path("projects/"+strings.ReplaceAll(image, ":", "-")+".tar")); err != nil {
+		if err := s.Load(s.t.Context(), need.Path("build/projects/"+strings.ReplaceAll(image, ":", "-")+".tar")); err != nil {
 			s.t.Fatalf("%v; run make tools compose-images", err)
 		}
 	}

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -13,13 +12,13 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // TestDashboard runs all subtests against one cluster. Those that cause failures come last.
 func TestDashboard(t *testing.T) {
-	if os.Geteuid() != 0 || testing.Short() {
-		t.Skip("a lab needs root")
-	}
+	need.Lab(t)
+	need.Full(t)
 	s := newScene(t)
 	chromium := startChromium(t)
 	p := newPage(t, chromium, s.dashboard())

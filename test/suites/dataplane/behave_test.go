@@ -54,7 +54,7 @@ func TestBehave(t *testing.T) {
 func TestVIPsByIPVS(t *testing.T) {
 	t.Parallel()
 	if err := lvs.Supported(); err != nil {
-		t.Skipf("SKIPPED: %v; make test-long STEP=kernels runs this test on kernels with IPVS", err)
+		t.Skipf("%v; make test-long STEP=kernels runs this test on kernels with IPVS", err)
 	}
 	for name, driver := range map[string]overlay.Driver{"before eBPF": overlay.DriverEBPF, "before nftables": overlay.DriverBridge} {
 		t.Run(name, func(t *testing.T) {

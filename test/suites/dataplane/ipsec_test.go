@@ -77,7 +77,7 @@ func TestPublishedPortThroughIPsec(t *testing.T) {
 	t.Parallel()
 	try := "ip xfrm state add src 192.0.2.1 dst 192.0.2.2 proto esp spi 1 mode tunnel aead 'rfc4106(gcm(aes))' 0x000102030405060708090a0b0c0d0e0f10111213 128"
 	if out, err := exec.Command("unshare", "--net", "sh", "-c", try).CombinedOutput(); err != nil {
-		t.Skipf("SKIPPED: no ESP (%s); make test-long STEP=kernels runs this test on kernels with ESP", out)
+		t.Skipf("no ESP (%s); make test-long STEP=kernels runs this test on kernels with ESP", out)
 	}
 	l := newLab(t)
 	defer l.blame()

@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/wireguard"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 const (
@@ -101,9 +102,7 @@ func newLab(t *testing.T, env ...string) *lab {
 // newMixedLab is like newLab, with further variables for each node.
 func newMixedLab(t *testing.T, own [2][]string, env ...string) *lab {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: needs root for network namespaces")
-	}
+	need.Network(t)
 	skipSlow(t)
 	l := &lab{t: t, owner: t, env: env, out: map[*task]bool{}}
 	l.hub = l.namespace("hub")

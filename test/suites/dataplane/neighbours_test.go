@@ -60,7 +60,7 @@ func (l *lab) neighbour(n *node, bridge string, i byte) neighbour {
 func TestNeighbours(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat("/proc/sys/net/bridge"); err != nil {
-		t.Skip("SKIPPED: needs the module br_netfilter")
+		t.Skip("needs the module br_netfilter")
 	}
 	for _, driver := range []string{"ebpf", "bridge"} {
 		t.Run(driver, func(t *testing.T) {

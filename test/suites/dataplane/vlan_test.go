@@ -38,7 +38,7 @@ func TestPublishedPortOnVLANs(t *testing.T) {
 	t.Parallel()
 	try := "ip link add eth0 type dummy && ip link add link eth0 name eth0.9 type vlan id 9"
 	if out, err := exec.Command("unshare", "--net", "sh", "-c", try).CombinedOutput(); err != nil {
-		t.Skipf("SKIPPED: no VLANs (%s); make test-long STEP=kernels runs this test on kernels with VLANs", out)
+		t.Skipf("no VLANs (%s); make test-long STEP=kernels runs this test on kernels with VLANs", out)
 	}
 	each(t, func(t *testing.T, l *lab) {
 		near, far := l.task(l.nodes[0]), l.task(l.nodes[1])

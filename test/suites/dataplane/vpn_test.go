@@ -173,7 +173,7 @@ func TestPublishedPortThroughIPTunnels(t *testing.T) {
 	for kind := range vpnKinds {
 		t.Run(kind, func(t *testing.T) {
 			if out, err := exec.Command("unshare", "--net", "ip", "link", "add", vpnDevice, "type", kind, "external").CombinedOutput(); err != nil {
-				t.Skipf("SKIPPED: no %s (%s); run this test with test/programs/vm", kind, out)
+				t.Skipf("no %s (%s); run this test with test/programs/vm", kind, out)
 			}
 			l := newLab(t, "DATAPLANE_TEST_DIRECT=1")
 			defer l.blame()

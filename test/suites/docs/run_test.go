@@ -28,7 +28,7 @@ var (
 func blocksOfScripts(t *testing.T) (names []string) {
 	t.Helper()
 	for _, pattern := range []string{"hosts/*.sh", "docs/guides/*.sh", "docs/lab.sh", "migration/traefik.sh"} {
-		paths, err := filepath.Glob(root + "/test/" + pattern)
+		paths, err := filepath.Glob(root + "/test/suites/" + pattern)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // engine runs the official client against a node's engine, which is in a Docker swarm.
@@ -29,6 +30,7 @@ func (c *cluster) engine(node string, args ...string) string {
 
 // TestBesideDockerSwarm runs both swarms on the same engines, with the same names, until the Docker swarm is gone.
 func TestBesideDockerSwarm(t *testing.T) {
+	long.Only(t)
 	requireMachine(t)
 	c := up(t, labname.Of("e2ebeside"), "--nodes", "2", "--managers", "1", "--beside-swarm")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")

@@ -130,7 +130,7 @@ func TestDevices(t *testing.T) {
 func TestKernelsWireGuard(t *testing.T) {
 	requireMachine(t)
 	if exec.Command("unshare", "--net", "ip", "link", "add", "type", "wireguard").Run() != nil {
-		t.Skip("SKIPPED: make test-long STEP=kernels runs this test on a kernel with WireGuard")
+		t.Skip("make test-long STEP=kernels runs this test on a kernel with WireGuard")
 	}
 	c := up(t, labname.Of("e2ewg"), "--nodes", "1")
 	for _, image := range []string{"sample", "apps/databases"} {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // problems runs the doctor, and returns each problem in the form "node: check: text".
@@ -65,6 +66,7 @@ func (c *cluster) doctorSays(texts ...string) {
 
 // testDoctor causes failures, and checks that the doctor reports them with the affected nodes.
 func testDoctor(t *testing.T, c *cluster) {
+	long.Only(t)
 	c.noProblems()
 	testOtherDevices(c)
 	for _, fault := range []struct {

@@ -18,7 +18,7 @@ var fullDisk = flag.Bool("e2e.full-disk", false, "run TestFullDisk, which needs 
 // TestFullDisk lets a log fill the disk of the only manager twice. The advice makes room, and so does the removal of the service.
 func TestFullDisk(t *testing.T) {
 	if !*fullDisk {
-		t.Skip("test/run/long.sh disks runs this test, and so does -e2e.full-disk")
+		t.Skip("make test-long STEP=disks runs this test, and so does -e2e.full-disk")
 	}
 	requireMachine(t)
 	files := t.TempDir()

@@ -71,7 +71,7 @@ func testBuiltImage(t *testing.T, r *registry) {
 func TestImageFaults(t *testing.T) {
 	requireMachine(t)
 	if !*imageFaults {
-		t.Skip("SKIPPED: it needs a lab of its own; pass -e2e.image-faults")
+		t.Skip("make test-long STEP=images runs this test, and so does -e2e.image-faults")
 	}
 	r := newRegistry(t, up(t, labname.Of("e2e-images"), "--nodes", "4", "--managers", "3"))
 	keptOn := func(want string) {

@@ -21,7 +21,7 @@ var ipvsLab = labname.Of("e2eipvs")
 func TestKernelsBalancer(t *testing.T) {
 	requireMachine(t)
 	if err := lvs.Supported(); err != nil {
-		t.Skipf("SKIPPED: %v; make test-long STEP=kernels runs this test on a kernel with IPVS", err)
+		t.Skipf("%v; make test-long STEP=kernels runs this test on a kernel with IPVS", err)
 	}
 	c := prepare(t, ipvsLab)
 	flags := c.wrap(lab.Meshd)

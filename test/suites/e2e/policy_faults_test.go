@@ -28,7 +28,7 @@ type policyDrill struct {
 // TestPolicyFaults checks that no event in the life of a node lets a forbidden connection through.
 func TestPolicyFaults(t *testing.T) {
 	if !*policyFaults {
-		t.Skip("needs -e2e.policy-faults")
+		t.Skip("make test-long STEP=policy runs this test, and so does -e2e.policy-faults")
 	}
 	requireMachine(t)
 	c := prepare(t, labname.Of("e2enodepol"))

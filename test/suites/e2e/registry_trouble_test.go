@@ -93,7 +93,7 @@ func testLocalImage(t *testing.T, r *registry) {
 // testStalledLayer checks that a download that stalls is repeated, and that the old image does not take its place.
 func testStalledLayer(t *testing.T, r *registry) {
 	if !*slowRegistry {
-		t.Skip("SKIPPED: it waits for real timeouts; pass -e2e.slow-registry")
+		t.Skip("make test-long STEP=images runs this test, and so does -e2e.slow-registry")
 	}
 	r.must(r.known, "node2", "pull", r.publish("stalled:latest", "old"))
 	r.relay.set(trouble{layer: stall})
@@ -107,7 +107,7 @@ func testStalledLayer(t *testing.T, r *registry) {
 // testPacketsVanish checks that only the first task waits for an unreachable registry, and that the node notices its return.
 func testPacketsVanish(t *testing.T, r *registry) {
 	if !*slowRegistry {
-		t.Skip("SKIPPED: it waits for real timeouts; pass -e2e.slow-registry")
+		t.Skip("make test-long STEP=images runs this test, and so does -e2e.slow-registry")
 	}
 	image := r.publish("offline:latest", "old")
 	r.must(r.known, "node2", "pull", image)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 // requests is a lab in which the service front, on node2, calls the service api with gRPC and with POSTs, on one connection each.
@@ -23,6 +24,7 @@ type requests struct {
 
 // TestRequests balances the requests of real gRPC software on an encrypted network. Each step builds on the one before.
 func TestRequests(t *testing.T) {
+	long.Only(t)
 	requireMachine(t)
 	r := startRequests(t)
 	for _, step := range []struct {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/long"
 )
 
 const (
@@ -57,6 +58,7 @@ func TestSequences(t *testing.T) {
 	for i, n := range []string{c.other(lead), lead} {
 		if i == 0 || rounds > 1 {
 			t.Run("stacks at "+n, func(t *testing.T) {
+				long.Only(t)
 				t.Parallel()
 				testStackSequences(t, c, n, 8910+i, first, rounds)
 			})

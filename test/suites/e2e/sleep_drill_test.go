@@ -44,7 +44,7 @@ type sleepDrill struct {
 // TestSleepDrill lets the guestbook and its database sleep and wake. About twelve of the cycles have a fault, and only they may lose requests.
 func TestSleepDrill(t *testing.T) {
 	if *sleepCycles == 0 {
-		t.Skip("needs -e2e.sleeps")
+		t.Skip("make test-long STEP=sleep runs this test, and so does -e2e.sleeps")
 	}
 	requireMachine(t)
 	c := up(t, labname.Of("e2enap"), "--nodes", "3", "--managers", "3")

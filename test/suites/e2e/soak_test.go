@@ -58,7 +58,7 @@ secrets:
 // TestSoak repeats the routine work of a cluster with short retention, and fails if anything that it measures keeps growing.
 func TestSoak(t *testing.T) {
 	if !*soak {
-		t.Skip("test/run/long.sh soak runs this test, and so does -e2e.soak")
+		t.Skip("make test-long STEP=soak runs this test, and so does -e2e.soak")
 	}
 	requireMachine(t)
 	c, target := prepare(t, labname.Of("e2esoak")), t.TempDir()

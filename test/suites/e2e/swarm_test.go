@@ -4,30 +4,20 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 const image = "meshd/sample:latest"
 
-// requireMachine skips the test without root or with -short. It fails if the binaries are not built. Each test has a lab of its own and
-// runs beside others.
+// requireMachine begins a test of make test-full. Each test has a lab of its own and runs beside others.
 func requireMachine(t *testing.T) {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: end-to-end tests need root")
-	}
-	if testing.Short() {
-		t.Skip("SKIPPED: end-to-end tests are not short")
-	}
-	for _, b := range []string{"meshd", "meshctl", "sample"} {
-		if !isFile(filepath.Join(binDir(t), b)) {
-			t.Fatalf("bin/%s is missing; run make build", b)
-		}
-	}
+	need.Lab(t)
+	need.Full(t)
 	labs.wait(t) // a lab mostly waits for timers, and each has its own name
 }
 

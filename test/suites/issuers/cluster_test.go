@@ -21,8 +21,8 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/support/built"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // cluster is a manager that trusts one issuer.
@@ -40,7 +40,7 @@ func newCluster(t *testing.T, issuer, ca string) *cluster {
 func meshctl(t *testing.T, args string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	cmd := exec.CommandContext(ctx, built.Path("../bin/meshctl"), strings.Fields(args)...)
+	cmd := exec.CommandContext(ctx, need.Path("bin/meshctl"), strings.Fields(args)...)
 	cmd.Env = []string{"HOME=" + t.TempDir(), "HTTPS_PROXY=" + os.Getenv("HTTPS_PROXY")}
 	return cmd
 }

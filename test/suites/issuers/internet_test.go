@@ -22,7 +22,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/support/built"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // clusterName is known only to the proxy, so nothing reaches a manager past it.
@@ -72,10 +72,7 @@ func must[T any](v T, err error) T {
 
 // startIssuers serves all imitations until the test ends, and returns the file with their certificate.
 func startIssuers(t *testing.T) string {
-	modules, dir := built.Path("issuers/node_modules"), t.TempDir()
-	if _, err := os.Stat(modules); err != nil {
-		t.Skip("make tools installs oidc-provider")
-	}
+	modules, dir := need.Tool(t, "issuers/node_modules"), t.TempDir()
 	os.Symlink(modules, dir+"/node_modules")
 	os.WriteFile(dir+"/issuers.mjs", must(os.ReadFile("testdata/issuers.mjs")), 0o600)
 	node := exec.Command("node", dir+"/issuers.mjs")

@@ -18,6 +18,8 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // patience is the timeout of each wait.
@@ -52,12 +54,8 @@ func (b *bed) sub(t *testing.T) *bed {
 // newBed starts the engines with a Docker swarm, and loads the images into them. The lab is removed at the end of the test.
 func newBed(t *testing.T, name string, nodes int, images ...string) *bed {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: a lab needs root")
-	}
-	if testing.Short() {
-		t.Skip("SKIPPED: tests of migrations are not short")
-	}
+	long.Only(t)
+	need.Lab(t)
 	bin, err := filepath.Abs("../../../bin")
 	if err != nil {
 		t.Fatal(err)

@@ -6,12 +6,10 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/support/long"
 )
 
 // TestVoting moves the app of examples/voting with real databases. Votes count after the import, and still do when the old swarm has ended.
 func TestVoting(t *testing.T) {
-	long.Only(t) // TestImport takes the same steps with the sample
 	b := newBed(t, "migration-voting", 2, "sample.tar")
 	b.furnish()
 	b.loadVoting()

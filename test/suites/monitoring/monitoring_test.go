@@ -13,17 +13,14 @@ import (
 	"github.com/grafana/grafana-foundation-sdk/go/stat"
 	"github.com/grafana/grafana-foundation-sdk/go/table"
 	"github.com/grafana/grafana-foundation-sdk/go/timeseries"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
-const (
-	files    = "../../../deploy/monitoring/"
-	promtool = "../../../build/prometheus/usr/bin/promtool"
-)
+const files = "../../../deploy/monitoring/"
 
 func TestAlerts(t *testing.T) {
-	if _, err := os.Stat(promtool); err != nil {
-		t.Skip("no promtool: make tools unpacks it")
-	}
+	promtool := need.Tool(t, "prometheus/usr/bin/promtool")
 	for _, args := range [][]string{{"check", "config", files + "prometheus.yml"}, {"test", "rules", "alerts.yml"}} {
 		if out, err := exec.Command(promtool, args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %v: %v\n%s", args, err, out)

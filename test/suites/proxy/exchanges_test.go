@@ -23,6 +23,7 @@ var (
 
 // Both ends of a generated exchange see the same in all ways.
 func TestExchanges(t *testing.T) {
+	needSite(t)
 	t.Parallel()
 	s, server := newService(t, "http"), &stage{}
 	l, err := net.Listen("tcp", s.address(0).String())

@@ -94,6 +94,7 @@ func (c *grpcClient) open(w way) string {
 
 // Both ends of a call see the same in all ways.
 func TestCallsOfGRPC(t *testing.T) {
+	needSite(t)
 	large := strings.Repeat("large", 200_000)
 	inLanguages(t, func(t *testing.T, l language, s *service) {
 		server := l.serve(t, s, 0)
@@ -134,6 +135,7 @@ func TestCallsOfGRPC(t *testing.T) {
 
 // While no task listens, a call fails at once, unless it waits for a task.
 func TestWaitForReady(t *testing.T) {
+	needSite(t)
 	inLanguages(t, func(t *testing.T, l language, s *service) {
 		s.setTasks(t, 0)
 		c, waiting := l.client(t, s, nil), map[way]string{}
@@ -167,6 +169,7 @@ func (s *service) failures(t *testing.T, w way) (n uint64) {
 
 // A client with keepalive notices a frozen task in all ways. The proxy counts that as an error, and uses another task.
 func TestFrozenTask(t *testing.T) {
+	needSite(t)
 	inLanguages(t, func(t *testing.T, l language, s *service) {
 		frozen := l.serve(t, s, 0)
 		l.serve(t, s, 1)
@@ -200,6 +203,7 @@ func TestFrozenTask(t *testing.T) {
 
 // A server with the default limit on pings keeps a stream that is silent for long.
 func TestSilentStream(t *testing.T) {
+	needSite(t)
 	inLanguages(t, func(t *testing.T, l language, s *service) {
 		l.serve(t, s, 0)
 		s.setTasks(t, 0)
@@ -218,6 +222,7 @@ func TestSilentStream(t *testing.T) {
 
 // A client that watches the health of its connection loses no call when the watched task drains, and reports NOT_SERVING.
 func TestHealthWatchDuringAnUpdate(t *testing.T) {
+	needSite(t)
 	inLanguages(t, func(t *testing.T, l language, s *service) {
 		old, next := l.serve(t, s, 0), l.serve(t, s, 1)
 		s.setTasks(t, 0)

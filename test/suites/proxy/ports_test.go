@@ -98,6 +98,7 @@ func behindLink(t *testing.T, s *service) (listen func() net.Listener) {
 
 // A declared port refuses connections while a direct one does.
 func TestPortIsClosedWithoutAListener(t *testing.T) {
+	needSite(t)
 	t.Parallel()
 	s := newService(t, "http")
 	listen := behindLink(t, s)
@@ -146,6 +147,7 @@ func firewall(t *testing.T, rules string) {
 
 // A probe that gets no response, as from a caller whose network is not ready yet, opens no port.
 func TestLostProbeOpensNoPort(t *testing.T) {
+	needSite(t)
 	s := newService(t, "http")
 	defer firewall(t, "")
 	firewall(t, "chain in { type filter hook input priority 0; ip daddr "+taskAddr(0).String()+" drop; }")
@@ -156,6 +158,7 @@ func TestLostProbeOpensNoPort(t *testing.T) {
 
 // A caller's own firewall judges a call by its real destination. If it blocks only the way to the proxy, that is reported.
 func TestCallerWithAFirewall(t *testing.T) {
+	needSite(t)
 	site.mu.Lock()
 	others := len(site.services)
 	site.mu.Unlock()

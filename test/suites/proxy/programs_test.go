@@ -17,14 +17,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/support/built"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // This file runs the real programs, and reads what they have seen.
 
 // root is the root directory of the programs. programs.sh fills it.
-var root = built.Path("proxy")
+var root = need.Path("build/proxy")
 
 // mountRoot mounts what the programs need. Only the namespace of the tests has these mounts.
 var mountRoot = sync.OnceValue(func() error {

@@ -50,6 +50,7 @@ func serveResets(conn net.Conn, runs *atomic.Int64) {
 
 // A call that its task resets gets the same status in all ways, and runs once.
 func TestResets(t *testing.T) {
+	needSite(t)
 	t.Parallel()
 	s := newService(t, "grpc")
 	l, err := net.Listen("tcp", s.address(0).String())

@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/meshd/meshd/test/support/built"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // server is a real server of HTTP with the application of testdata.
@@ -97,6 +97,7 @@ func curl(t *testing.T, s *service, w way, play string, args ...string) (o obser
 
 // curl and a real server see the same in all ways.
 func TestCurl(t *testing.T) {
+	needSite(t)
 	t.Parallel()
 	const upload, expect = "/usr/bin/curl", "Expect: 100-continue" // a file of some hundred KB
 	cases := []struct {
@@ -144,6 +145,7 @@ func TestCurl(t *testing.T) {
 
 // curl keeps its connection in all ways.
 func TestKeepAlive(t *testing.T) {
+	needSite(t)
 	t.Parallel()
 	s, app := server{protocol: "http", start: startNode}.run(t)
 	for _, w := range []way{direct, call, byName} {
@@ -157,6 +159,7 @@ func TestKeepAlive(t *testing.T) {
 
 // Each POST runs once and gets its response, although the server closes connections without notice.
 func TestPostsToServersThatClose(t *testing.T) {
+	needSite(t)
 	t.Parallel()
 	for _, v := range []server{uWSGI, gunicorn} {
 		t.Run(v.name, func(t *testing.T) {
@@ -196,9 +199,10 @@ func TestPostsToServersThatClose(t *testing.T) {
 
 // boto3 gets the same from a server that checks its signatures.
 func TestS3(t *testing.T) {
+	needSite(t)
 	t.Parallel()
 	s := newService(t, "http")
-	cmd := exec.Command(built.Path("s3/versitygw"), "--access", "user", "--secret", "secret", "--region", "test",
+	cmd := exec.Command(need.Path("build/s3/versitygw"), "--access", "user", "--secret", "secret", "--region", "test",
 		"--port", s.address(0).String(), "--quiet", "posix", "--sidecar", root+tempDir(t), root+tempDir(t))
 	cmd.Env, cmd.SysProcAttr = []string{}, &syscall.SysProcAttr{Setpgid: true}
 	start(t, cmd)

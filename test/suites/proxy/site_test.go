@@ -21,11 +21,11 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/overlay/nft/calls"
-	"github.com/meshd/meshd/test/support/built"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
-var program = flag.String("proxy", built.Path("../bin/meshd-http"), "the proxy to test")
+var program = flag.String("proxy", need.Path("bin/meshd-http"), "the proxy to test")
 
 const (
 	// isolated is set in the environment once the tests have their own namespaces.
@@ -57,9 +57,8 @@ func TestMain(m *testing.M) {
 
 // isolate runs the tests in new namespaces. The kernel ends all their processes with them.
 func isolate(m *testing.M) (code int, err error) {
-	if os.Getuid() != 0 {
-		fmt.Println("SKIPPED: needs root for network namespaces")
-		return 0, nil
+	if _, err := os.Stat(root + nodeJS); err != nil || !need.IsRoot() {
+		return m.Run(), nil // needSite tells each test what is missing
 	}
 	if os.Getenv(isolated) != "" {
 		stop, err := site.start()
@@ -77,6 +76,13 @@ func isolate(m *testing.M) (code int, err error) {
 		return cmd.ProcessState.ExitCode(), nil
 	}
 	return 0, err
+}
+
+// needSite begins each test that uses the site.
+func needSite(t *testing.T) {
+	t.Helper()
+	need.Network(t)
+	need.Tool(t, "proxy"+nodeJS)
 }
 
 // site is the proxy that all tests share. The tests play the part of meshd.

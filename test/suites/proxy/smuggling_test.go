@@ -12,6 +12,7 @@ import (
 
 // What a task could read differently than the proxy does not reach it as it was sent.
 func TestAmbiguousRequests(t *testing.T) {
+	needSite(t)
 	t.Parallel()
 	s := newService(t, "http")
 	l, err := net.Listen("tcp", s.address(0).String())

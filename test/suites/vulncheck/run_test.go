@@ -49,7 +49,7 @@ func TestOutcomes(t *testing.T) {
 				t.Fatal(err)
 			}
 			if strings.Contains(string(out), "cannot be installed") {
-				t.Skipf("SKIPPED: no govulncheck: %s", out)
+				t.Skipf("no govulncheck: %s", out)
 			}
 			if got := cmd.ProcessState.ExitCode(); got != tc.status || !strings.Contains(string(out), tc.says) {
 				t.Errorf("status %d, want %d with %q:\n%s", got, tc.status, tc.says, out)

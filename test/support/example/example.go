@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // inside is set in the environment of the process in the namespaces.
@@ -34,9 +36,7 @@ func Hide() {
 
 // Run runs the examples. It skips the test without root.
 func Run(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	need.Network(t)
 	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", "sh", "-ec", machine, os.Args[0])
 	cmd.Env = append(os.Environ(), inside+"=1")
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: Example") {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // Authority is an ACME server.
@@ -42,13 +43,7 @@ func Start(t testing.TB, names *DNS, httpPort, httpsPort int) *Authority {
 // StartWith is like Start, with further fields of Pebble's configuration.
 func StartWith(t testing.TB, names *DNS, httpPort, httpsPort int, more map[string]any) *Authority {
 	t.Helper()
-	program, err := filepath.Abs("../../../build/acme/pebble")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(program); err != nil {
-		t.Skip("no ACME server: make tools")
-	}
+	program := need.Tool(t, "acme/pebble")
 	dir, listen, manage := t.TempDir(), FreeAddress(t), FreeAddress(t)
 	cert, roots := Certificate(t, "localhost")
 	settings := map[string]any{

@@ -10,10 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // Another descriptor of a refused listener keeps the port only if it is that of the next proxy.
 func TestRefuseFreesThePort(t *testing.T) {
+	need.Network(t)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -23,7 +25,7 @@ func TestRefuseFreesThePort(t *testing.T) {
 	container := exec.Command("sleep", "600")
 	container.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
 	if err := container.Start(); err != nil {
-		t.Skip("SKIPPED: needs root for network namespaces:", err)
+		t.Fatal(err)
 	}
 	defer func() { _, _ = container.Process.Kill(), container.Wait() }()
 	ns := fmt.Sprintf("/proc/%d/ns/net", container.Process.Pid)

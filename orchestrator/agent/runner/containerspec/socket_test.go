@@ -14,9 +14,11 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestReplaceEngineSocket(t *testing.T) {
+	need.Root(t)
 	const engineGroup, apiGroup = 998, 997
 	dir := t.TempDir()
 	engine, api := filepath.Join(dir, "engine.sock"), filepath.Join(dir, "meshd.sock")
@@ -27,7 +29,7 @@ func TestReplaceEngineSocket(t *testing.T) {
 		}
 		defer l.Close()
 		if err := os.Chown(path, -1, gid); err != nil {
-			t.Skip("needs root: ", err)
+			t.Fatal(err)
 		}
 	}
 	for _, c := range []struct {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestShortage(t *testing.T) {
@@ -33,9 +34,10 @@ func TestShortage(t *testing.T) {
 }
 
 func TestDiskRunsOutOfInodes(t *testing.T) {
+	need.Root(t)
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m,nr_inodes=200"); err != nil {
-		t.Skip("SKIPPED: cannot mount a file system:", err)
+		t.Fatal(err)
 	}
 	defer unix.Unmount(dir, unix.MNT_DETACH)
 	r := New(nil, Config{}, nil, slog.New(slog.DiscardHandler))

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/nodeinfo"
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 func TestFilesOf(t *testing.T) {
@@ -93,9 +94,7 @@ func TestSecretPending(t *testing.T) {
 
 // Secrets and configs must leave space in /run to the other programs of the machine.
 func TestFilesLeaveSpace(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: mounting a file system needs root")
-	}
+	need.Root(t)
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=8m"); err != nil {
 		t.Fatal(err)
@@ -140,9 +139,10 @@ func TestInvalidTaskIDsForFiles(t *testing.T) {
 }
 
 func TestScriptsRunDespiteNoexec(t *testing.T) {
+	need.Root(t)
 	run := t.TempDir()
 	if err := unix.Mount("tmpfs", run, "tmpfs", unix.MS_NOEXEC, ""); err != nil {
-		t.Skip("needs root:", err)
+		t.Fatal(err)
 	}
 	defer unix.Unmount(run, unix.MNT_DETACH)
 	r := &Store{MemoryDir: filepath.Join(run, "tasks")}

@@ -12,6 +12,8 @@ import (
 	"unicode"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // TestMain also plays a restic that follows links, and complains about what it can reach.
@@ -38,9 +40,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestJail(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: the jail needs root")
-	}
+	need.Root(t)
 	self, _ := os.Executable()
 	p, repo := Program{Path: self, Dir: t.TempDir()}, Repository{http.NotFoundHandler(), "probe"}
 	dir, outside, leftover := t.TempDir(), filepath.Join(t.TempDir(), "secret"), filepath.Join(p.Dir, runPrefix+"1")

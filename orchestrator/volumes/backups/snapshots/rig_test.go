@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/mirror"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // rig is a node with the real restic, a repository in a folder, and the volumes a and b. Tests play the containers in its hooks.
@@ -50,9 +51,7 @@ func (e remapped) DataRoot(context.Context) (dir string, uid, gid int, err error
 }
 
 func newRig(t *testing.T) *rig {
-	if os.Getuid() != 0 {
-		t.Skip("SKIPPED: the jail needs root")
-	}
+	need.Root(t)
 	if t.Name() != "TestVolumesAreFromOneMoment" { // one backup and restore remains for the race detector
 		long.SkipShort(t)
 	}
@@ -162,7 +161,7 @@ func (r *rig) settle() {
 	dir := r.Engine.Dir("a")
 	var fs unix.Statfs_t
 	if r.must(unix.Statfs(dir, &fs)); fs.Type != unix.EXT4_SUPER_MAGIC && fs.Type != unix.XFS_SUPER_MAGIC {
-		r.t.Skip("SKIPPED: the time stamps of the temporary directory are not reliable")
+		r.t.Skip("the time stamps of the temporary directory are not reliable")
 	}
 	eventually.True(r.t, "the files count as unchanged", func() bool {
 		m, err := mirror.Mark(r.t.Context(), dir)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/test/suites/arch"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 const root = "../../../.."
@@ -34,7 +35,9 @@ func TestLastReleaseStillHolds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it builds the meshctl of two revisions")
 	}
-	revision := cmp.Or(*release, strings.TrimSpace(string(must(os.ReadFile(root+"/test/last-release")))))
+	last := strings.TrimSpace(string(must(os.ReadFile(root + "/test/last-release"))))
+	need.Tool(t, last) // a shallow clone does not have that revision
+	revision := cmp.Or(*release, last)
 	now := extract(t, root)
 	// An extractor that finds nothing in both trees would see no difference.
 	for _, key := range []string{

@@ -4,19 +4,15 @@
 package restictest
 
 import (
-	"os"
 	"testing"
 
 	"github.com/meshd/meshd/orchestrator/volumes/backups/restic"
-	"github.com/meshd/meshd/test/support/built"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // Program returns the restic that `make restic` builds, or skips the test.
 func Program(t testing.TB) restic.Program {
 	t.Helper()
-	path := built.Path("restic/restic")
-	if _, err := os.Stat(path); err != nil {
-		t.Skip("no restic: make restic")
-	}
+	path := need.Tool(t, "restic/restic")
 	return restic.Program{Path: path, Dir: t.TempDir()}
 }
