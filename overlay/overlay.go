@@ -3,6 +3,7 @@ package overlay
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -172,6 +173,9 @@ func (o *Overlay) active(host hostInfo) bool {
 // with the kernel itself instead of what we know of it. o.mu is held.
 func (o *Overlay) reconcile(reread bool) error {
 	err := o.reconcileOnce(reread, reread)
+	if errors.Is(err, fs.ErrNotExist) { // another program has deleted a table since the last reading
+		err = o.reconcileOnce(true, reread)
+	}
 	if err != nil {
 		o.requestReconcile()
 	}

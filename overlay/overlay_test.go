@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -209,6 +210,25 @@ func TestFailuresAreIndependentAndRetried(t *testing.T) {
 	eventually.True(t, "the peer is restored", func() bool { return k.holds(peerAt("192.0.2.1")) })
 	cancel()
 	<-done
+}
+
+func TestSetRightAfterAFlush(t *testing.T) {
+	k := newFake()
+	o := overlayOn(k)
+	if err := o.Set(onePeer("192.0.2.1")); err != nil {
+		t.Fatal(err)
+	}
+	delete(k.held, peerAt("192.0.2.1"))
+	k.refuse = func(op object.Op) error {
+		if op.Remove && k.held[op.Object] == nil {
+			return syscall.ENOENT
+		}
+		return nil
+	}
+	delete(k.held, object.Masquerade{})
+	if err := o.Set(onePeer("192.0.2.2")); err != nil || !k.holds(object.Masquerade{}) {
+		t.Errorf("Set: %v; want all objects back, got %v", err, k.held)
+	}
 }
 
 func TestNetworkError(t *testing.T) {

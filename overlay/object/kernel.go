@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/bridge"
 	"github.com/meshd/meshd/overlay/nft/firewall"
+	"github.com/meshd/meshd/overlay/nft/table"
 )
 
 // Kernel reads and changes the objects of this node.
@@ -49,7 +50,22 @@ func (k *Kernel) Do(o Op) error {
 
 // Read reads all objects. hookDevices are the indexes of the devices that may have a program. idIn returns the ID of the attachment in
 // the alias of an interface.
-func (k *Kernel) Read(hookDevices []int, idIn func(alias string) (string, bool)) (Set, error) {
+//
+// The rules take many requests. If the host reloads its firewall between two, the result has tables that are gone, so Read starts again.
+// It does so only a few times, since some hosts change their rules all the time.
+func (k *Kernel) Read(hookDevices []int, idIn func(alias string) (string, bool)) (current Set, err error) {
+	const attempts = 3
+	for range attempts {
+		before, _ := table.Generation() // zero if it is unknown
+		current, err = k.readOnce(hookDevices, idIn)
+		if after, _ := table.Generation(); after == before {
+			break
+		}
+	}
+	return current, err
+}
+
+func (k *Kernel) readOnce(hookDevices []int, idIn func(alias string) (string, bool)) (Set, error) {
 	current := Set{}
 	steps := []func(Set) error{func(current Set) error { return k.readDevices(current, idIn) }, readForwarding, k.readRoutes, k.readRules}
 	if k.leftovers {
