@@ -214,7 +214,7 @@ func (d *drainer) finish(ctx context.Context, s survey, holder string, why error
 	if left == 0 || !d.Draining(d.addr) { // this node may have taken the address back
 		lost = nil
 	}
-	d.leave(ctx, holder, lost)
+	_ = d.leave(ctx, holder, lost) // or else the relay expires
 	forget, moved := false, 0
 	d.change(d.addr, func(m *move) {
 		if m.Drain == d.drain {

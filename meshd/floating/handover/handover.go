@@ -88,8 +88,10 @@ type move struct {
 	// Quiet is the end of quietTime.
 	Quiet    time.Time `json:",omitzero"`
 	swapping int
-	// switched tells run of a Take or of a loss. lost is set from a Release without a handover until its connections are reset.
-	switched, lost bool
+	// switched tells run of a Take or of a loss.
+	switched bool
+	// lost is the time of a Release without a handover, until its connections are reset.
+	lost time.Time
 }
 
 // New returns a Carrier that continues the moves of an earlier daemon. It changes nothing before Start.
@@ -126,7 +128,7 @@ func Clean(file string) error {
 // Take tells the Carrier that this node answers for an address, which ends its drain.
 func (c *Carrier) Take(a netip.Addr) {
 	c.change(a, func(m *move) {
-		m.switched, m.lost = true, false
+		m.switched, m.lost = true, time.Time{}
 		if m.Quiet = (time.Time{}); m.draining() {
 			m.endDrain()
 		}
@@ -138,7 +140,7 @@ func (c *Carrier) Release(a netip.Addr, to string) {
 	c.change(a, func(m *move) {
 		clear(m.Relays)
 		if d := m.Drain; to == "" || d == nil {
-			m.switched, m.lost = true, true
+			m.switched, m.lost = true, time.Now()
 			m.endDrain()
 		} else if d.Released.IsZero() {
 			d.To, d.Released = to, time.Now()
@@ -228,7 +230,7 @@ func (c *Carrier) step(ctx context.Context, drains *sync.WaitGroup) (draining []
 		if m.draining() {
 			draining = append(draining, a)
 		}
-		if m.Drain == nil && len(m.Relays) == 0 && m.swapping == 0 && !m.lost && time.Now().After(m.Quiet) {
+		if m.Drain == nil && len(m.Relays) == 0 && m.swapping == 0 && m.lost.IsZero() && time.Now().After(m.Quiet) {
 			delete(c.moves, a)
 		}
 	}
@@ -250,7 +252,13 @@ func (c *Carrier) start(ctx context.Context, group *sync.WaitGroup, a netip.Addr
 	}
 	if m.switched {
 		m.switched = false
-		group.Go(func() { c.loosen(a); c.abandon(ctx, a) })
+		lost := m.lost
+		group.Go(func() {
+			c.loosen(a)
+			if !lost.IsZero() {
+				c.abandon(ctx, a, lost)
+			}
+		})
 	}
 }
 

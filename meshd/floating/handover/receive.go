@@ -46,7 +46,7 @@ func (r *relay) expired() bool {
 func (c *Carrier) Prepare(ctx context.Context, a netip.Addr, from string) error {
 	at := c.cfg.Locate(a)
 	first := &relay{Device: at.Device, All: true, Began: time.Now(), renewed: time.Now()}
-	c.change(a, func(m *move) { m.Relays, m.lost = map[string]*relay{from: first}, false })
+	c.change(a, func(m *move) { m.Relays, m.lost = map[string]*relay{from: first}, time.Time{} })
 	c.awaitTransfers(ctx, a)
 	staleErr := c.forgetStale(a)
 	pulled, err := c.call(ctx, from, pathPull, message{Addr: a})

@@ -30,32 +30,45 @@ func (c *Carrier) Abort(a netip.Addr) {
 }
 
 // leave resets the connections that need this node, and ends their relay. A socket's own reset passes firewalls that drop a tickle.
-func (d *drainer) leave(ctx context.Context, holder string, lost []nft.Caller) {
+func (d *drainer) leave(ctx context.Context, holder string, lost []nft.Caller) error {
 	if len(lost) > 0 {
 		_ = sockdiag.EachConnection(d.addr, func(c *sockdiag.Conn, s sockdiag.Socket) { _ = c.Destroy(s) }) // not all kernels can
 		// The resets may need the tunnel.
 		tick.Sleep(ctx, quickPause)
 	}
-	_, _ = d.call(ctx, holder, pathLeave, message{Addr: d.addr, Callers: lost[:min(len(lost), maxBatch)]}) // or else the relay expires
+	_, err := d.call(ctx, holder, pathLeave, message{Addr: d.addr, Callers: lost[:min(len(lost), maxBatch)]})
+	return err
 }
 
 // abandon resets the connections of an address that this node has lost without a handover, as soon as another node holds it.
-func (c *Carrier) abandon(ctx context.Context, a netip.Addr) {
-	for c.isLost(a) && tick.Sleep(ctx, quickPause) {
-		if holder := c.cfg.Locate(a).Holder; holder != c.cfg.Self {
-			d := newDrainer(c, a, &drain{})
+// That node refuses until it has seen its own election, and may be unreachable right after a partition. So this goes on for leaseTime.
+func (c *Carrier) abandon(ctx context.Context, a netip.Addr, since time.Time) {
+	var d *drainer
+	var callers []nft.Caller
+	for c.isLost(a, since) && tick.Sleep(ctx, quickPause) {
+		holder := c.cfg.Locate(a).Holder
+		if holder == c.cfg.Self {
+			continue
+		}
+		if d == nil {
+			d = newDrainer(c, a, &drain{})
 			s, _ := d.survey() // without it, clients get a reset at their next packet
-			callers, _ := d.remaining(s)
-			lost := false
-			if c.change(a, func(m *move) { lost, m.lost = m.lost, false }); lost && holder != "" {
-				d.leave(ctx, holder, callers)
-			}
+			callers, _ = d.remaining(s)
+		}
+		if !c.isLost(a, since) || holder == "" || d.leave(ctx, holder, callers) == nil || time.Since(d.began) > leaseTime {
+			break
 		}
 	}
+	c.change(a, func(m *move) {
+		if m.lost.Equal(since) {
+			m.lost = time.Time{}
+		}
+	})
 }
 
-func (c *Carrier) isLost(a netip.Addr) (yes bool) {
-	c.look(a, func(m *move) { yes = m.lost })
+// isLost reports whether this node has not taken an address again since it lost it at the given time.
+func (c *Carrier) isLost(a netip.Addr, since time.Time) (yes bool) {
+	c.look(a, func(m *move) { yes = m.lost.Equal(since) })
 	return yes
 }
 

@@ -76,6 +76,20 @@ func TestLostConnectionsAreReset(t *testing.T) {
 	}
 }
 
+func TestResetsIfTheNewHolderLearnsLast(t *testing.T) {
+	l := newMovingLab(t, "bridge bridge bridge")
+	a, b := l.nodes[0], l.nodes[1]
+	l.toTasks("tcp")
+	l.do(a, "release", nil)
+	l.do(b, "take", nil)
+	l.route(b)
+	l.holder = b
+	l.do(a, "", nil)
+	time.Sleep(time.Second) // b refuses the list of lost connections meanwhile
+	l.tell(b)
+	l.wantResets("after a failover", l.open...)
+}
+
 func TestIdleConnectionsGoOn(t *testing.T) {
 	l := newMovingLab(t, "bridge bridge bridge")
 	a, b, c := l.nodes[0], l.nodes[1], l.nodes[2]
