@@ -9,7 +9,8 @@ trap 'gpgconf --kill all; rm -rf "$GNUPGHOME"' EXIT
 
 mkdir -p apt
 rm -f apt/{,In}Release SHA256SUMS{,.asc} meshd.asc
-(cd apt && apt-ftparchive packages . >Packages)
+# apt puts these paths into URLs as they are, and S3 takes a "./" for a part of the name.
+(cd apt && apt-ftparchive packages . | sed 's,^Filename: \./,Filename: ,' >Packages)
 release=$(apt-ftparchive -o APT::FTPArchive::Release::Origin=meshd release apt)
 echo "$release" >apt/Release
 if [ -n "$key" ]; then

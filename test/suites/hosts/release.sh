@@ -31,7 +31,7 @@ for module in github.com/hashicorp/raft github.com/docker/cli github.com/restic/
 done
 
 test/suites/hosts/machines.sh up "$lab" 1
-ip netns exec "$lab" python3 -m http.server -d "$DIST" 80 >/dev/null 2>&1 &
+ip netns exec "$lab" test/suites/hosts/bucket.py "$DIST" 80 >/dev/null 2>&1 &
 server=$!
 m 1 sh -c ': >/etc/apt/sources.list'
 within m 1 curl -f http://10.0.0.254/meshd.asc
