@@ -44,6 +44,7 @@ release unzip                unzip             opens the archive for Windows
 release umoci                umoci             makes the image of meshctl
 release skopeo               skopeo            writes that image for docker load
 ansible ansible-playbook     ansible           runs examples/ansible
+debian  /usr/share/keyrings/debian-archive-keyring.gpg debian-archive-keyring verifies the packages of Debian
 debian  debootstrap          debootstrap       installs Debian in a directory
 "
 # In Debian 12 and some releases of Ubuntu, these packages are parts of others.
