@@ -28,7 +28,8 @@ func TestCgroupOptions(t *testing.T) {
 
 // The test changes the options of the whole machine, so it runs only in virtual machines.
 func TestCgroupRootKeepsTheHostsOptions(t *testing.T) {
-	if cmdline, _ := os.ReadFile("/proc/cmdline"); !strings.Contains(string(cmdline), "cryptomgr.notests rdinit=") { // see test/programs/vm/machine.go
+	// These options are those of test/programs/vm/machine.go.
+	if cmdline, _ := os.ReadFile("/proc/cmdline"); !strings.Contains(string(cmdline), "cryptomgr.notests rdinit=") {
 		t.Skip("changes the options of cgroup2; make test-long STEP=kernels runs this test")
 	}
 	if err := unix.Mount("", "/sys/fs/cgroup", "", unix.MS_REMOUNT, "nsdelegate,memory_recursiveprot"); err != nil {

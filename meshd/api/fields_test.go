@@ -106,7 +106,7 @@ func testExists(name string) bool {
 	folder, function, _ := strings.Cut(name, ".")
 	declared := regexp.MustCompile(`(?m)^func ` + function + `\(t \*testing\.T`)
 	files, _ := filepath.Glob("../../*/" + folder + "/*_test.go")
-	deeper, _ := filepath.Glob("../../orchestrator/*/" + folder + "/*_test.go")
+	deeper, _ := filepath.Glob("../../*/*/" + folder + "/*_test.go")
 	ofRunner, _ := filepath.Glob("../../orchestrator/agent/runner/" + folder + "/*_test.go")
 	return slices.ContainsFunc(slices.Concat(files, deeper, ofRunner), func(file string) bool {
 		text, _ := os.ReadFile(file)

@@ -15,6 +15,6 @@
 // Nothing follows the gzip stream. Files are encrypted as a whole with age (https://age-encryption.org/v1), which also detects
 // tampering. `age --decrypt` turns an encrypted backup into an unencrypted one, and both can be restored.
 //
-// Every release must read the backups of all earlier releases. testdata and test/suites/compat have files of earlier formats. A change that older
-// releases would misread needs a new level. New fields in Info or in objects do not.
+// Every release must read the backups of all earlier releases. testdata and test/suites/compat have files of earlier formats. A change
+// that older releases would misread needs a new level. New fields in Info or in objects do not.
 package backup

@@ -15,7 +15,8 @@ import (
 // scaleRow matches a row of test/bench/scale: its name, its memory or duration if it has one, and the managers' processor time.
 var scaleRow = regexp.MustCompile(`(?m)^\| ([^|]+) \| (?:([\d.]+) (MiB|s)\b)?[^|]*\| ([\d.]+) \|$`)
 
-// benchScale runs test/bench/scale of the working tree and of the base in turns, and compares how long they take and what their managers use.
+// benchScale runs test/bench/scale of the working tree and of the base in turns, and compares how long they take and what their managers
+// use.
 func benchScale(ctx context.Context, base string, rounds int, args []string) error {
 	if base == "" || rounds < minRounds {
 		return fmt.Errorf("scale needs -base, and at least %d rounds", minRounds)

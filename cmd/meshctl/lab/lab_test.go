@@ -260,7 +260,8 @@ func TestKillStopAndStart(t *testing.T) {
 func sampleImage(t *testing.T) string {
 	t.Helper()
 	program, image := filepath.Join(t.TempDir(), "sample"), filepath.Join(t.TempDir(), "sample.tar")
-	for _, args := range [][]string{{"build", "-o", program, "../../../test/programs/sample"}, {"run", "../../../test/programs/sample/image", program, image}} {
+	source := need.Path("test/programs/sample")
+	for _, args := range [][]string{{"build", "-o", program, source}, {"run", source + "/image", program, image}} {
 		cmd := exec.Command("go", args...)
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {

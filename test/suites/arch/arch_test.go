@@ -79,7 +79,10 @@ func libraryRules() []libraryRule {
 		{"github.com/hashicorp/raft", []string{"orchestrator/consensus"}, "other packages use a Proposer"},
 		{"github.com/hashicorp/raft-boltdb", []string{"orchestrator/consensus"}, "only consensus depends on the log's format on disk"},
 		{"github.com/hashicorp/memberlist", []string{"overlay/gossip"}, "its callbacks run under its locks, which only one package should have to handle"},
-		{"github.com/miekg/dns", []string{"dns", "meshd/web/certificates", "test/programs/sample", "test/suites/docs/internet"}, "messages are parsed and limited in one place; certificates for wildcards need updates of DNS zones"},
+		{
+			"github.com/miekg/dns", []string{"dns", "meshd/web/certificates", "test/programs/sample", "test/suites/docs/internet"},
+			"messages are parsed and limited in one place; certificates for wildcards need updates of DNS zones",
+		},
 		{"github.com/moby/moby/client", []string{"orchestrator/agent/runner", "orchestrator/images", "orchestrator/volumes/backups/pause", "cmd/meshctl", "test"}, "only the runner, the transfer of images and the process that pauses containers control the engine; meshctl and the lab are clients of meshd"},
 		{"github.com/prometheus/client_golang", []string{"meshd/observe"}, "one collector reads the metrics from all parts, which only count"},
 		{"github.com/caddyserver/certmagic", []string{"meshd/web/certificates", "meshd/web/proxy", "meshd/web/storage", "cmd/meshd-http"}, "one package orders certificates, one stores them"},
@@ -153,7 +156,8 @@ func folderProblems(f file) []string {
 	var problems []string
 	for _, imported := range f.imports {
 		folder, ours := strings.CutPrefix(imported, module+"/")
-		if withinAny(folder, []string{"test/support/need", "test/support/eventually", "test/support/example", "test/support/fields", "test/support/long"}) && (f.test || slices.Contains(f.imports, "testing")) {
+		forAllTests := []string{"test/support/need", "test/support/eventually", "test/support/example", "test/support/fields", "test/support/long"}
+		if withinAny(folder, forAllTests) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue
 		}
 		if f.test && f.folder == "cmd/meshctl" && withinAny(folder, []string{"orchestrator/store", "orchestrator/protocol/feature"}) {

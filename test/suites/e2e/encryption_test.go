@@ -15,7 +15,7 @@ import (
 	"github.com/meshd/meshd/test/support/probe"
 )
 
-// rotating makes the test of encryption a long one: go test ./test/suites/e2e -timeout 2h -run TestNetworkCanBeSeen/encryption -e2e.rotating=1h
+// rotating makes the test of encryption a long one, for make test-long STEP=keys.
 var rotating = flag.Duration("e2e.rotating", 0, "how long the nodes' keys change every minute under traffic, before they change by command")
 
 // testEncryption runs connections in both directions on an encrypted network, one by IPv4 and one by IPv6, while keys change and a daemon is killed. There are

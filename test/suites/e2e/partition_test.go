@@ -226,7 +226,8 @@ const nextLayout = "vnext"
 func anotherBuild(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "meshd")
-	build := exec.Command("go", "build", "-ldflags", "-s -w -X github.com/meshd/meshd/ipvs/ebpf.layoutVersion="+nextLayout, "-o", path, "../../../cmd/meshd")
+	flags := "-s -w -X github.com/meshd/meshd/ipvs/ebpf.layoutVersion=" + nextLayout
+	build := exec.Command("go", "build", "-ldflags", flags, "-o", path, "../../../cmd/meshd")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v\n%s", build, err, out)
 	}

@@ -50,7 +50,8 @@ func TestSleepDrill(t *testing.T) {
 	c := up(t, labname.Of("e2enap"), "--nodes", "3", "--managers", "3")
 	c.must("meshctl", "lab", "load", "--name", c.name, guestbookBases)
 	c.typed("echo sesame | docker secret create guestbook-password -",
-		"meshctl stack deploy --detach=false --build --quiet -c ../../../examples/guestbook/compose.yaml -c testdata/sleeping-guestbook.yml guestbook")
+		"meshctl stack deploy --detach=false --build --quiet "+
+			"-c ../../../examples/guestbook/compose.yaml -c testdata/sleeping-guestbook.yml guestbook")
 	d := &sleepDrill{cluster: c, random: rand.New(rand.NewPCG(*sleepSeed, 0)), all: c.nodes()}
 	defer d.callers.Wait()
 	every := max(3, (*sleepCycles+6)/12)

@@ -13,7 +13,8 @@ import (
 	"github.com/meshd/meshd/test/support/labname"
 )
 
-// TestVolumes checks with real engines that tasks stay with their data, and that no two write to it. test/suites/apps does so with databases.
+// TestVolumes checks with real engines that tasks stay with their data, and that no two write to it. test/suites/apps does so with
+// databases.
 func TestVolumes(t *testing.T) {
 	requireMachine(t)
 	disk := smallDisk(t)
