@@ -23,7 +23,7 @@ type event struct {
 var (
 	// framing matches what go test prints only because of -json.
 	framing = regexp.MustCompile(`^(=== [A-Z]+ |\s*--- (PASS|FAIL|SKIP): |PASS\n)`)
-	logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.*)`)
+	logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: `)
 )
 
 // recorder prints what go test prints without -v, but as soon as a test ends.
@@ -116,10 +116,12 @@ func (r recorder) endPackage(e event) error {
 	return r.outcomes.Encode(outcome{test: e.test, Action: failed})
 }
 
+// lastMessage returns what a test has logged last, on one line.
 func lastMessage(output []string) string {
-	for _, line := range slices.Backward(output) {
-		if found := logLine.FindStringSubmatch(line); found != nil {
-			return found[1]
+	for i, line := range slices.Backward(output) {
+		if logLine.MatchString(line) {
+			message := logLine.ReplaceAllString(strings.Join(output[i:], ""), "")
+			return strings.Join(strings.Fields(message), " ")
 		}
 	}
 	return ""
