@@ -241,7 +241,8 @@ func TestStopIsAHandoverWhileMeshdRuns(t *testing.T) {
 	line, _ := bufio.NewReader(daemon).ReadString('\n')
 	c.contains(line, "200 OK")
 	progress()
-	c.start("two") // it gets its state only by the handover
+	time.Sleep(6 * time.Second) // a busy machine is slow to start a process
+	c.start("two")              // it gets its state only by the handover
 	<-old
 	progress()
 }

@@ -40,8 +40,9 @@ import (
 const (
 	// handoverTime is the timeout for the whole handover.
 	handoverTime = 20 * time.Second
-	// successorTime is how long a process that should stop waits for the handover.
-	successorTime = 5 * time.Second
+	// successorTime is how long a process that should stop waits for the handover. A busy machine takes seconds to start the next one,
+	// and systemd kills this one after 90.
+	successorTime = 30 * time.Second
 	// nextCaller asks for the sockets of a caller. One message cannot carry those of all.
 	nextCaller = 'c'
 	// loadTime is how long a new process waits to load the certificates that the old one has.
