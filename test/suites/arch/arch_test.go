@@ -156,8 +156,8 @@ func folderProblems(f file) []string {
 	var problems []string
 	for _, imported := range f.imports {
 		folder, ours := strings.CutPrefix(imported, module+"/")
-		forAllTests := []string{"test/support/need", "test/support/eventually", "test/support/example", "test/support/fields", "test/support/long"}
-		if withinAny(folder, forAllTests) && (f.test || slices.Contains(f.imports, "testing")) {
+		common := []string{"test/support/need", "test/support/eventually", "test/support/example", "test/support/fields", "test/support/long"}
+		if withinAny(folder, common) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue
 		}
 		if f.test && f.folder == "cmd/meshctl" && withinAny(folder, []string{"orchestrator/store", "orchestrator/protocol/feature"}) {
