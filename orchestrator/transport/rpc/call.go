@@ -3,8 +3,10 @@ package rpc
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net/http"
+	"os"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -84,7 +86,11 @@ func readBody(r *http.Request) ([]byte, error) {
 		}
 		defer done()
 		data := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
-		if size, err = data.ReadFrom(io.LimitReader(r.Body, limit+1)); err != nil {
+		size, err = data.ReadFrom(io.LimitReader(r.Body, limit+1))
+		if errors.Is(err, os.ErrDeadlineExceeded) { // the link or a machine was slow, so the caller may try again
+			return nil, Errorf(errdefs.ErrUnavailable, "read request: %v", err)
+		}
+		if err != nil {
 			return nil, Errorf(errdefs.ErrInvalidArgument, "read request: %v", err)
 		}
 		if size <= limit {

@@ -3,9 +3,12 @@ package rpc
 import (
 	"context"
 	"net/http"
+	"net/http/httptest"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -63,4 +66,11 @@ func TestRequestsOfNodeShareBudget(t *testing.T) {
 		}
 	}
 	noError(t, clients[0].Call(ctx, r.addr, "/report", large, nil))
+}
+
+func TestLateBodyIsNoInvalidRequest(t *testing.T) {
+	req := httptest.NewRequest(http.MethodPost, "/", iotest.ErrReader(os.ErrDeadlineExceeded))
+	if err := Read(req, new(note)); !errdefs.IsUnavailable(err) {
+		t.Errorf("got %v, want an error after which callers try again", err)
+	}
 }
