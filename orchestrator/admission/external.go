@@ -175,6 +175,7 @@ func (c externalClient) root(ctx context.Context, e *swarm.ExternalCA) ([]byte, 
 
 // post sends one request to a CA and returns the certificate in the reply.
 func (c externalClient) post(ctx context.Context, url string, request any) ([]byte, error) {
+	client := c.http() // before the timeout starts: the first call reads all of the system's roots
 	ctx, cancel := context.WithTimeout(ctx, externalTimeout)
 	defer cancel()
 	body, err := json.Marshal(request)
@@ -186,7 +187,7 @@ func (c externalClient) post(ctx context.Context, url string, request any) ([]by
 		return nil, err
 	}
 	req.Header.Set("Content-Type", "application/json")
-	resp, err := c.http().Do(req)
+	resp, err := client.Do(req)
 	if err != nil {
 		return nil, err
 	}
