@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"slices"
 	"strings"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // slowSeconds is the duration from which a test that passes gets a line of its own. A suite of labs would be silent for minutes otherwise.
@@ -23,7 +24,7 @@ type event struct {
 var (
 	// framing matches what go test prints only because of -json.
 	framing = regexp.MustCompile(`^(=== [A-Z]+ |\s*--- (PASS|FAIL|SKIP): |PASS\n)`)
-	logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: `)
+	logLine = regexp.MustCompile(`(?m)^ +\S+\.go:\d+: `)
 )
 
 // recorder prints what go test prints without -v, but as soon as a test ends.
@@ -84,7 +85,7 @@ func (r recorder) endTest(e event) error {
 		r.blamed[e.Package] = true
 		fmt.Fprintf(r.out, "--- FAIL: %s (%.2fs)\n%s", e.Test, e.Elapsed, strings.Join(output, ""))
 	case e.Action == skipped:
-		result.Reason = lastMessage(output)
+		result.Reason = skipReason(output)
 	case e.Elapsed >= slowSeconds && !strings.Contains(e.Test, "/"):
 		fmt.Fprintf(r.out, "--- PASS: %s (%.0fs)\n", e.Test, e.Elapsed)
 	}
@@ -116,13 +117,13 @@ func (r recorder) endPackage(e event) error {
 	return r.outcomes.Encode(outcome{test: e.test, Action: failed})
 }
 
-// lastMessage returns what a test has logged last, on one line.
-func lastMessage(output []string) string {
-	for i, line := range slices.Backward(output) {
-		if logLine.MatchString(line) {
-			message := logLine.ReplaceAllString(strings.Join(output[i:], ""), "")
-			return strings.Join(strings.Fields(message), " ")
+// skipReason returns the message of package need, or else what a test has logged last. A cleanup may log after the skip.
+func skipReason(output []string) (reason string) {
+	for _, message := range logLine.Split(strings.Join(output, ""), -1) {
+		reason = strings.Join(strings.Fields(message), " ")
+		if strings.HasPrefix(reason, need.Prefix) {
+			break
 		}
 	}
-	return ""
+	return reason
 }

@@ -54,7 +54,9 @@ func (q *queue) wait(t *testing.T) {
 	q.changed.Broadcast()
 	began := time.Now()
 	t.Cleanup(func() {
-		t.Logf("%s ran for %.0fs", t.Name(), time.Since(began).Seconds())
+		if !t.Skipped() {
+			t.Logf("%s ran for %.0fs", t.Name(), time.Since(began).Seconds())
+		}
 		q.changed.L.Lock()
 		defer q.changed.L.Unlock()
 		q.free++

@@ -13,6 +13,7 @@ func TestParts(t *testing.T) {
 	t.Run("plain", func(*testing.T) {})
 	t.Run("a|b (c/d)", func(t *testing.T) {
 		t.Log("chatter")
+		t.Cleanup(func() { t.Log("chatter") })
 		if os.Getenv("HAS_TOOL") == "" {
 			t.Skip("left out: needs a tool")
 		}
