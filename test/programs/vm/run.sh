@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests in the table "tests" with other kernels, each kernel in its own virtual machine. If this machine cannot run virtual machines, the script prints
 # why and exits with 77. If CI is set, it fails instead.
-#   run.sh test       the rows of make test
+#   run.sh test       the rows of make test-full
 #   run.sh long       all rows, and a lab with two nodes
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
