@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/host/ports"
@@ -63,6 +64,9 @@ type Config struct {
 	LoadBalancer string
 	// Balancer is BalancerAuto, BalancerEBPF or BalancerIPVS. The default is BalancerAuto.
 	Balancer string
+	// MaxConnections is the number of open connections at which the eBPF data path refuses new ones. The default depends on the
+	// machine's memory.
+	MaxConnections int
 	// KeepFirewall leaves the host's packet filter unchanged, even if it drops packets by default that containers and published ports
 	// need.
 	KeepFirewall bool
@@ -137,6 +141,9 @@ var ErrUnknownBalancer = dataplane.ErrUnknownBalancer
 func (c Config) check() error {
 	if err := machine.CheckMeshSubnet(c.MeshSubnet); err != nil {
 		return err
+	}
+	if n := c.MaxConnections; n != 0 && (n < int(conntable.MinLimit) || n > int(conntable.MaxLimit)) {
+		return fmt.Errorf("--max-connections %d: want a number from %d to %d", n, conntable.MinLimit, conntable.MaxLimit)
 	}
 	if c.PublishOn != "" {
 		if err := plan.CheckAddresses(c.PublishOn); err != nil {

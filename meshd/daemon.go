@@ -29,6 +29,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/dns"
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/api"
@@ -246,6 +247,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			Overlay: d.overlay, DataPath: path.String(), Keeper: d.balancer, Balancer: d.edge, Resolver: d.resolver,
 			View: d.data.Snapshot, Member: d.Observe, Sockets: observe.Sockets, Overlap: d.data.Overlap,
 			Maps: func() ([]observe.MapFill, error) { return dataplane.MapFills(d.overlay, d.edge) }, Proxy: d.proxy.Metrics,
+			Tables:     func() (map[string]conntable.Status, error) { return dataplane.ConnectionTables(d.edge, d.policy) },
 			EngineDirs: engine.EngineDirs,
 			Inside:     d.data.Inside,
 			Redirects:  d.calls.Redirects,
@@ -264,7 +266,8 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.users = &users.Port{Serve: d.api.Serve, Open: d.firewall.SetPublic, Log: cfg.Logger}
 	d.viewers = &sockets.Viewers{Dir: cfg.viewersDir(), Serve: d.api.ServeViewers, Logger: cfg.Logger}
 	d.meter = meter.New(meter.Config{
-		Dataplane: d.data, Contacts: d.edge.Contacts, Namespace: d.overlay.Namespace, Proxies: d.proxy.Use, CPU: d.recorder.CPU,
+		Uses: d.edge.AllUses, Contacts: d.edge.Contacts,
+		Dataplane: d.data, Namespace: d.overlay.Namespace, Proxies: d.proxy.Use, CPU: d.recorder.CPU,
 		Held: d.held.Held, Fit: engine.FitToSleep, File: cfg.meterFile(), Logger: cfg.Logger,
 	})
 	d.registerHandlers(calls, engine)
@@ -283,7 +286,10 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 			Driver: overlay.Driver(cfg.Datapath), KeyFile: cfg.keyFile(), WireGuardPort: cfg.WireGuardPort, RunDir: cfg.RunDir, VXLANPort: cfg.ports().DataPath,
 			Direct: cfg.DirectRouting, KeepFirewall: cfg.KeepFirewall, Logger: cfg.Logger,
 		},
-		Balancer:       dataplane.BalancerConfig{Balancer: cfg.Balancer, Mode: ebpf.Mode(cfg.LoadBalancer), RunDir: cfg.RunDir, Logger: cfg.Logger},
+		Balancer: dataplane.BalancerConfig{
+			Balancer: cfg.Balancer, Mode: ebpf.Mode(cfg.LoadBalancer), Connections: uint32(cfg.MaxConnections),
+			RunDir: cfg.RunDir, Logger: cfg.Logger,
+		},
 		Policy:         dataplane.PolicyConfig{StateDir: cfg.StateDir, Lookups: d.resolver.Lookups, Record: d.record.Record},
 		BypassFirewall: cfg.BypassFirewall,
 	})
@@ -385,7 +391,8 @@ func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
 		}
 		conditions.Run(ctx, conditions.Sources{
 			Dirs: func() []string { return append(d.runner.EngineDirs(), cfg.StateDir) }, Statfs: unix.Statfs, API: d.users.Look,
-			Ping: d.runner.Engine.Ping, Vitals: d.proxy.Vitals, Maps: d.observer.Maps, Dataplane: d.data, Certificate: n.Keeper, Manager: n.Manager != nil,
+			Ping: d.runner.Engine.Ping, Vitals: d.proxy.Vitals, Maps: d.observer.Maps, Tables: d.observer.Tables,
+			Dataplane: d.data, Certificate: n.Keeper, Manager: n.Manager != nil,
 			Machine:   n.Conditions,
 			Intruders: n.Agent.Intruders,
 			Largest:   d.runner.Largest,

@@ -111,6 +111,8 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 	})
 	flags.StringVar(&cfg.Datapath, "datapath", "auto", "`driver` for packets between containers: auto, ebpf or bridge (no eBPF)")
 	flags.StringVar(&cfg.Balancer, "balancer", meshd.BalancerAuto, "`kind` of load balancer for virtual IPs: auto (the first of eBPF, IPVS and nftables that works), ebpf, ebpf-socket (translate once per connection, or fail to start), ebpf-packet (translate each packet) or ipvs")
+	flags.IntVar(&cfg.MaxConnections, "max-connections", 0,
+		"`number` of open connections at which this node refuses new ones (default by memory: 98304 with 2 GiB, 1015808 from 16 GiB)")
 	flags.BoolVar(&cfg.KeepFirewall, "keep-firewall", false, "add no rules to the host's firewall for containers, published ports and other nodes")
 	flags.BoolVar(&cfg.BypassFirewall, "bypass-firewall", false, "let published ports ignore the host's INPUT rules")
 	flags.StringVar(&cfg.PublishOn, "publish-on", "", "`list` of interfaces, addresses and prefixes on which ports are published, unless their service has mesh.publish (default all)")

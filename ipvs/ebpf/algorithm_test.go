@@ -86,8 +86,7 @@ func TestRecountCorrectsConnections(t *testing.T) {
 	if err := r.b.objects.Loads.Put(wrong, int32(1000)); err != nil {
 		t.Fatal(err)
 	}
-	r.restart()
-	r.setService(change, backend("10.1.0.2"), backend("10.1.0.3"))
+	r.sweep()
 	if got := r.spread("10.1.0.9", 30000, 20); got["10.1.0.2"] != 10 || got["10.1.0.3"] != 10 {
 		t.Errorf("got %v, want 10 each", got)
 	}
@@ -96,7 +95,7 @@ func TestRecountCorrectsConnections(t *testing.T) {
 // With every algorithm, a backend with three times the weight gets three quarters of the connections. The share
 // is exact for deterministic algorithms, and within ten standard deviations for the others.
 func TestAlgorithmsRespectWeights(t *testing.T) {
-	r := newRigOf(t, ModeAuto, 32768) // beyond an eighth of this, a client's connections replace each other and no longer count
+	r := newRigOf(t, ModeAuto, 32768) // room for all handshakes
 	for n, algorithm := range ipvs.Algorithms() {
 		r.setService(by(algorithm), backend("10.1.0.9"))
 		r.setService(by(algorithm), weighted("10.1.0.2", 3), backend("10.1.0.3"))
@@ -124,8 +123,7 @@ func TestUnansweredConnectionsAreNotCounted(t *testing.T) {
 			answered++
 		}
 	}
-	r.restart()
-	r.setService(change, backend("10.1.0.2"), backend("10.1.0.3"))
+	r.sweep()
 	if got := r.spread("10.1.0.9", 30000, 10); answered != 10 || got["10.1.0.2"] != 10 {
 		t.Errorf("%d were answered by one; then the other got %d of 10, want 10", answered, got["10.1.0.2"])
 	}

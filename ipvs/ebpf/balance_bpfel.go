@@ -16,50 +16,50 @@ import (
 //
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
-	balanceMapAffinities             = "affinities"
-	balanceMapBackends               = "backends"
-	balanceMapClients                = "clients"
-	balanceMapCounters               = "counters"
-	balanceMapDrops                  = "drops"
-	balanceMapEntered                = "entered"
-	balanceMapFlows                  = "flows"
-	balanceMapFormer                 = "former"
-	balanceMapFragmentHand           = "fragment_hand"
-	balanceMapFragmentRing           = "fragment_ring"
-	balanceMapFragmentUsages         = "fragment_usages"
-	balanceMapFragments              = "fragments"
-	balanceMapGroups                 = "groups"
-	balanceMapHealth                 = "health"
-	balanceMapJudged                 = "judged"
-	balanceMapKnown                  = "known"
-	balanceMapLoads                  = "loads"
-	balanceMapMeshStages             = "mesh_stages"
-	balanceMapMeshSwitches           = "mesh_switches"
-	balanceMapNode                   = "node"
-	balanceMapNodeAddrs              = "node_addrs"
-	balanceMapPublished              = "published"
-	balanceMapRefusals               = "refusals"
-	balanceMapReplaceable            = "replaceable"
-	balanceMapScratch                = "scratch"
-	balanceMapServices               = "services"
-	balanceMapSlots                  = "slots"
-	balanceMapSockets                = "sockets"
-	balanceMapStrangers              = "strangers"
-	balanceMapSuspects               = "suspects"
-	balanceMapTargets                = "targets"
-	balanceMapTurns                  = "turns"
-	balanceMapUnproven               = "unproven"
-	balanceMapUsageClock             = "usage_clock"
-	balanceMapUsages                 = "usages"
-	balanceMapWorkers                = "workers"
-	balanceProgBalanceContainer      = "balance_container"
-	balanceProgBalanceLocal          = "balance_local"
-	balanceProgBalanceTunnel         = "balance_tunnel"
-	balanceProgBalanceUnderlay       = "balance_underlay"
-	balanceVarClientConnections      = "client_connections"
-	balanceVarConnections            = "connections"
-	balanceVarReplaceableConnections = "replaceable_connections"
-	balanceVarUnassuredConnections   = "unassured_connections"
+	balanceMapAdmission           = "admission"
+	balanceMapAffinities          = "affinities"
+	balanceMapBackends            = "backends"
+	balanceMapClients             = "clients"
+	balanceMapCounters            = "counters"
+	balanceMapDialled             = "dialled"
+	balanceMapDrops               = "drops"
+	balanceMapEntered             = "entered"
+	balanceMapFlows               = "flows"
+	balanceMapFormer              = "former"
+	balanceMapFragmentHand        = "fragment_hand"
+	balanceMapFragmentRing        = "fragment_ring"
+	balanceMapFragmentUsages      = "fragment_usages"
+	balanceMapFragments           = "fragments"
+	balanceMapGroups              = "groups"
+	balanceMapHealth              = "health"
+	balanceMapJudged              = "judged"
+	balanceMapKnown               = "known"
+	balanceMapLoads               = "loads"
+	balanceMapMeshStages          = "mesh_stages"
+	balanceMapMeshSwitches        = "mesh_switches"
+	balanceMapNode                = "node"
+	balanceMapNodeAddrs           = "node_addrs"
+	balanceMapOccupancy           = "occupancy"
+	balanceMapPublished           = "published"
+	balanceMapQueue               = "queue"
+	balanceMapRefusals            = "refusals"
+	balanceMapScratch             = "scratch"
+	balanceMapServices            = "services"
+	balanceMapSlots               = "slots"
+	balanceMapSockets             = "sockets"
+	balanceMapStrangers           = "strangers"
+	balanceMapSuspects            = "suspects"
+	balanceMapTargets             = "targets"
+	balanceMapTurns               = "turns"
+	balanceMapUnproven            = "unproven"
+	balanceMapUses                = "uses"
+	balanceMapWorkers             = "workers"
+	balanceProgBalanceContainer   = "balance_container"
+	balanceProgBalanceLocal       = "balance_local"
+	balanceProgBalanceTunnel      = "balance_tunnel"
+	balanceProgBalanceUnderlay    = "balance_underlay"
+	balanceVarConnections         = "connections"
+	balanceVarReservedConnections = "reserved_connections"
 )
 
 // loadBalance returns the embedded CollectionSpec for balance.
@@ -114,10 +114,12 @@ type balanceProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type balanceMapSpecs struct {
+	Admission      *ebpf.MapSpec `ebpf:"admission"`
 	Affinities     *ebpf.MapSpec `ebpf:"affinities"`
 	Backends       *ebpf.MapSpec `ebpf:"backends"`
 	Clients        *ebpf.MapSpec `ebpf:"clients"`
 	Counters       *ebpf.MapSpec `ebpf:"counters"`
+	Dialled        *ebpf.MapSpec `ebpf:"dialled"`
 	Drops          *ebpf.MapSpec `ebpf:"drops"`
 	Entered        *ebpf.MapSpec `ebpf:"entered"`
 	Flows          *ebpf.MapSpec `ebpf:"flows"`
@@ -135,9 +137,10 @@ type balanceMapSpecs struct {
 	MeshSwitches   *ebpf.MapSpec `ebpf:"mesh_switches"`
 	Node           *ebpf.MapSpec `ebpf:"node"`
 	NodeAddrs      *ebpf.MapSpec `ebpf:"node_addrs"`
+	Occupancy      *ebpf.MapSpec `ebpf:"occupancy"`
 	Published      *ebpf.MapSpec `ebpf:"published"`
+	Queue          *ebpf.MapSpec `ebpf:"queue"`
 	Refusals       *ebpf.MapSpec `ebpf:"refusals"`
-	Replaceable    *ebpf.MapSpec `ebpf:"replaceable"`
 	Scratch        *ebpf.MapSpec `ebpf:"scratch"`
 	Services       *ebpf.MapSpec `ebpf:"services"`
 	Slots          *ebpf.MapSpec `ebpf:"slots"`
@@ -147,8 +150,7 @@ type balanceMapSpecs struct {
 	Targets        *ebpf.MapSpec `ebpf:"targets"`
 	Turns          *ebpf.MapSpec `ebpf:"turns"`
 	Unproven       *ebpf.MapSpec `ebpf:"unproven"`
-	UsageClock     *ebpf.MapSpec `ebpf:"usage_clock"`
-	Usages         *ebpf.MapSpec `ebpf:"usages"`
+	Uses           *ebpf.MapSpec `ebpf:"uses"`
 	Workers        *ebpf.MapSpec `ebpf:"workers"`
 }
 
@@ -156,10 +158,8 @@ type balanceMapSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type balanceVariableSpecs struct {
-	ClientConnections      *ebpf.VariableSpec `ebpf:"client_connections"`
-	Connections            *ebpf.VariableSpec `ebpf:"connections"`
-	ReplaceableConnections *ebpf.VariableSpec `ebpf:"replaceable_connections"`
-	UnassuredConnections   *ebpf.VariableSpec `ebpf:"unassured_connections"`
+	Connections         *ebpf.VariableSpec `ebpf:"connections"`
+	ReservedConnections *ebpf.VariableSpec `ebpf:"reserved_connections"`
 }
 
 // balanceObjects contains all objects after they have been loaded into the kernel.
@@ -182,10 +182,12 @@ func (o *balanceObjects) Close() error {
 //
 // It can be passed to loadBalanceObjects or ebpf.CollectionSpec.LoadAndAssign.
 type balanceMaps struct {
+	Admission      *ebpf.Map `ebpf:"admission"`
 	Affinities     *ebpf.Map `ebpf:"affinities"`
 	Backends       *ebpf.Map `ebpf:"backends"`
 	Clients        *ebpf.Map `ebpf:"clients"`
 	Counters       *ebpf.Map `ebpf:"counters"`
+	Dialled        *ebpf.Map `ebpf:"dialled"`
 	Drops          *ebpf.Map `ebpf:"drops"`
 	Entered        *ebpf.Map `ebpf:"entered"`
 	Flows          *ebpf.Map `ebpf:"flows"`
@@ -203,9 +205,10 @@ type balanceMaps struct {
 	MeshSwitches   *ebpf.Map `ebpf:"mesh_switches"`
 	Node           *ebpf.Map `ebpf:"node"`
 	NodeAddrs      *ebpf.Map `ebpf:"node_addrs"`
+	Occupancy      *ebpf.Map `ebpf:"occupancy"`
 	Published      *ebpf.Map `ebpf:"published"`
+	Queue          *ebpf.Map `ebpf:"queue"`
 	Refusals       *ebpf.Map `ebpf:"refusals"`
-	Replaceable    *ebpf.Map `ebpf:"replaceable"`
 	Scratch        *ebpf.Map `ebpf:"scratch"`
 	Services       *ebpf.Map `ebpf:"services"`
 	Slots          *ebpf.Map `ebpf:"slots"`
@@ -215,17 +218,18 @@ type balanceMaps struct {
 	Targets        *ebpf.Map `ebpf:"targets"`
 	Turns          *ebpf.Map `ebpf:"turns"`
 	Unproven       *ebpf.Map `ebpf:"unproven"`
-	UsageClock     *ebpf.Map `ebpf:"usage_clock"`
-	Usages         *ebpf.Map `ebpf:"usages"`
+	Uses           *ebpf.Map `ebpf:"uses"`
 	Workers        *ebpf.Map `ebpf:"workers"`
 }
 
 func (m *balanceMaps) Close() error {
 	return _BalanceClose(
+		m.Admission,
 		m.Affinities,
 		m.Backends,
 		m.Clients,
 		m.Counters,
+		m.Dialled,
 		m.Drops,
 		m.Entered,
 		m.Flows,
@@ -243,9 +247,10 @@ func (m *balanceMaps) Close() error {
 		m.MeshSwitches,
 		m.Node,
 		m.NodeAddrs,
+		m.Occupancy,
 		m.Published,
+		m.Queue,
 		m.Refusals,
-		m.Replaceable,
 		m.Scratch,
 		m.Services,
 		m.Slots,
@@ -255,8 +260,7 @@ func (m *balanceMaps) Close() error {
 		m.Targets,
 		m.Turns,
 		m.Unproven,
-		m.UsageClock,
-		m.Usages,
+		m.Uses,
 		m.Workers,
 	)
 }
@@ -265,10 +269,8 @@ func (m *balanceMaps) Close() error {
 //
 // It can be passed to loadBalanceObjects or ebpf.CollectionSpec.LoadAndAssign.
 type balanceVariables struct {
-	ClientConnections      *ebpf.Variable `ebpf:"client_connections"`
-	Connections            *ebpf.Variable `ebpf:"connections"`
-	ReplaceableConnections *ebpf.Variable `ebpf:"replaceable_connections"`
-	UnassuredConnections   *ebpf.Variable `ebpf:"unassured_connections"`
+	Connections         *ebpf.Variable `ebpf:"connections"`
+	ReservedConnections *ebpf.Variable `ebpf:"reserved_connections"`
 }
 
 // balancePrograms contains all programs after they have been loaded into the kernel.

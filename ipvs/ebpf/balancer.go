@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cilium/ebpf/ringbuf"
@@ -25,22 +26,25 @@ type Balancer struct {
 	config Config
 	netns  uint64 // cookie of the node's network namespace
 	hold   func(SYN)
+	sweeps sync.WaitGroup
+	// miscounted is set when this process has changed connections, which the programs have not counted.
+	miscounted atomic.Bool
 
-	mu      sync.Mutex // guards all below
-	objects *objects
-	held    *table // nil if the maps must be read
-	readAt  time.Time
-	// countedAt is the time of the last recount.
-	countedAt time.Time
+	mu        sync.Mutex // guards all below
+	objects   *objects
+	held      *table // nil if the maps must be read
+	readAt    time.Time
 	running   bool // our programs are in the overlay's program array
 	migrating bool // they pass unknown connections to the former programs
 	// socketsAttached reports that our programs are attached to the cgroup root.
 	socketsAttached bool
 	names           map[ipvs.Key]string
 	tally           tally
-	targets         map[targetKey]bool // desired
-	reports         *ringbuf.Reader    // of Suspects, or nil
-	injector        *os.File           // nil until a connection was held
+	targets         map[targetKey]bool    // desired
+	reports         *ringbuf.Reader       // of Suspects, or nil
+	injector        *os.File              // a packet socket, or nil
+	missing         map[backendKey]uint32 // of the last sweep
+	stopSweeps      func()                // nil until the first Set
 }
 
 var _ ipvs.Balancer = (*Balancer)(nil)
@@ -50,7 +54,7 @@ var _ ipvs.Balancer = (*Balancer)(nil)
 // published ports on 127.0.0.1.
 func New(c Config) (*Balancer, error) {
 	c.Logger = cmp.Or(c.Logger, slog.Default())
-	c.Connections = cmp.Or(c.Connections, defaultConnections)
+	c.Connections = c.connectionLimit()
 	c.HooksPath = filepath.Join(filepath.Dir(c.HooksPath), balanceMapMeshStages) // callers may still name the copy, see hooksCopy
 	switch c.Mode {
 	case "":
@@ -64,13 +68,15 @@ func New(c Config) (*Balancer, error) {
 		return nil, fmt.Errorf("identify network namespace: %w", err)
 	}
 	if c.backends == 0 {
-		c.backends = backendsBefore(c)
+		c.backends = c.backendsBefore()
 	}
 	o, err := load(c, nil)
 	if err != nil {
 		return nil, fmt.Errorf("load balancer programs: %w", err)
 	}
-	return &Balancer{config: c, netns: netns, objects: o}, nil
+	b := &Balancer{config: c, netns: netns, objects: o}
+	_ = b.openInjectorLocked() // sweeps run on any thread; without the privilege, each use reports the error
+	return b, nil
 }
 
 // Set writes the state to the maps. With the first call, the programs replace those of an earlier process.
@@ -111,16 +117,10 @@ func (b *Balancer) setLocked(want ipvs.State) error {
 }
 
 func (b *Balancer) refreshLocked() error {
-	if b.held == nil || time.Since(b.readAt) >= rereadEvery {
-		if err := b.rereadLocked(); err != nil {
-			return err
-		}
-	}
-	if time.Since(b.countedAt) < rereadEvery {
+	if b.held != nil && time.Since(b.readAt) < rereadEvery {
 		return nil
 	}
-	b.countedAt = time.Now()
-	return b.recount(b.held)
+	return b.rereadLocked()
 }
 
 func (b *Balancer) rereadLocked() error {
@@ -165,6 +165,8 @@ func (b *Balancer) runLocked() error {
 		b.config.Logger.Warn("former load balancer maps not removed", "err", err)
 	}
 	b.running = true
+	b.miscounted.Store(true)
+	b.startSweepsLocked()
 	return nil
 }
 
@@ -197,7 +199,7 @@ func (b *Balancer) endMigrationLocked() error {
 	if err := migrate(b.config, connectionMaps()); err != nil {
 		b.config.Logger.Warn("connections of the former load balancer lost", "err", err)
 	}
-	b.migrating, b.countedAt = false, time.Time{}
+	b.migrating = false
 	b.held.flags = b.config.flags()
 	b.held.node.Flags &^= migrating
 	if err := b.held.maps.Node.Put(uint32(0), b.held.node); err != nil {
@@ -208,6 +210,12 @@ func (b *Balancer) endMigrationLocked() error {
 
 // Close closes the maps and programs. They stay active in the kernel.
 func (b *Balancer) Close() error {
+	b.mu.Lock()
+	if b.stopSweeps != nil {
+		b.stopSweeps()
+	}
+	b.mu.Unlock()
+	b.sweeps.Wait()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	_ = b.injector.Close() // it may be nil
@@ -241,7 +249,7 @@ func (b *Balancer) Held() (ipvs.State, error) {
 // did so: the state must be set again then.
 func (b *Balancer) growLocked(err error) bool {
 	var full *FullError
-	if !errors.As(err, &full) || !slices.Contains(growing(), full.Map) || b.config.backends >= maxBackends {
+	if !errors.As(err, &full) || !slices.Contains(growing(), full.Map) || int(b.config.backends) >= capacity(full.Map, full.Capacity) {
 		return false
 	}
 	larger := b.config
@@ -255,38 +263,4 @@ func (b *Balancer) growLocked(err error) bool {
 	b.config, b.objects, b.held = larger, o, nil
 	b.running, b.migrating = false, false
 	return true
-}
-
-// liveSeconds is the time for which an idle connection counts as load. Idle connections cost a
-// backend little, and cannot be told from those whose end was missed.
-const liveSeconds = 300
-
-// recount corrects the number of connections of each backend by the map of flows. The programs
-// miss the end of some connections, and the kernel evicts entries without a notice. Connections that the
-// backend never answered do not count. Otherwise the backends of a node that was
-// unreachable would get no new connections for minutes after its return.
-func (b *Balancer) recount(t *table) error {
-	uptime, err := secondsSinceBoot()
-	if err != nil {
-		return err
-	}
-	found := map[backendKey]int32{}
-	for k, f := range all[flowKey, flow](b.objects.Flows, &err) {
-		if k.Direction == forwardFlow && k.Proto == uint8(ipvs.TCP) && f.Flags&(flowAccepted|flowClosing) == flowAccepted &&
-			uptime-int64(f.Seen) < liveSeconds {
-			found[backendKey{Service: f.Service, Addr: f.Dst, Port: f.BackendPort}]++
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("count connections: %w", err)
-	}
-	for _, e := range t.held {
-		for _, v := range e.Backends {
-			key := backendKeyOf(e.id.ID, v)
-			if err := put(t.maps.Loads, key, found[key]); err != nil {
-				return fmt.Errorf("connections of %s: %w", v.Addr, err)
-			}
-		}
-	}
-	return nil
 }

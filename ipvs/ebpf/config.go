@@ -2,11 +2,7 @@ package ebpf
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
-	"slices"
-
-	"github.com/cilium/ebpf"
 )
 
 // Config configures a Balancer.
@@ -17,8 +13,8 @@ type Config struct {
 	PinDir string
 	// CgroupPath is the root of the cgroup2 tree. The default is a private mount of it.
 	CgroupPath string
-	// Connections is the number of connections that can be tracked. Each takes two entries of about
-	// 170 bytes. There is room for another 50% from clients that exceed their share. Default 65536.
+	// Connections is the number of open connections at which new ones are refused. Each takes 416 bytes of the kernel's memory, of
+	// which 32 are allocated at the start. The default depends on the machine's memory: 98,304 with 2 GiB, and 1,015,808 from 16 GiB.
 	Connections uint32
 	// Mode selects where VIPs are translated. The default is ModeAuto.
 	Mode Mode
@@ -30,7 +26,8 @@ type Config struct {
 	// Logger logs warnings. The default is slog's.
 	Logger *slog.Logger
 
-	backends uint32 // size of the maps returned by growing
+	backends     uint32 // size of the maps returned by growing
+	manualSweeps bool   // for tests
 }
 
 // Mode selects where VIPs are translated to backends.
@@ -61,57 +58,3 @@ func (c Config) flags() uint32 {
 	}
 	return out
 }
-
-// Hash maps cost memory and time for their maximum size, even when they are empty: 16 MiB for a million
-// entries, and milliseconds for each time they are read. So the maps with an entry for each backend
-// start small. When one is full, larger maps replace them, and connections are migrated as after
-// a change of the layout.
-const (
-	minBackends = 1 << 14
-	maxBackends = 1 << 20
-	growth      = 8
-)
-
-// Numbers of connections that the programs remember by default; see stage/table.h.
-const (
-	defaultConnections = 1 << 16
-	// clientConnections is the share of one client.
-	clientConnections = defaultConnections / 8
-	// unassuredConnections is the combined share of all connections whose client address may be forged.
-	unassuredConnections = defaultConnections / 4
-	// replaceableConnections is the additional room for clients beyond their share.
-	replaceableConnections = defaultConnections / 2
-)
-
-// growing returns the maps that have at least one entry for each backend of a service.
-func growing() []string {
-	return []string{balanceMapSlots, balanceMapBackends, balanceMapLoads, balanceMapHealth, balanceMapTargets}
-}
-
-// size sets the configured sizes in spec.
-func (c Config) size(spec *ebpf.CollectionSpec) error {
-	for name, n := range map[string]uint32{
-		"connections": c.Connections, "client_connections": c.share(clientConnections),
-		"unassured_connections": c.share(unassuredConnections), "replaceable_connections": c.share(replaceableConnections),
-	} {
-		if v := spec.Variables[name]; v != nil {
-			if err := v.Set(n); err != nil {
-				return fmt.Errorf("variable %s: %w", name, err)
-			}
-		}
-	}
-	for name, m := range spec.Maps {
-		switch {
-		case name == balanceMapFlows:
-			m.MaxEntries = 2 * (c.Connections + c.share(replaceableConnections))
-		case name == balanceMapReplaceable:
-			m.MaxEntries = c.share(replaceableConnections)
-		case slices.Contains(growing(), name):
-			m.MaxEntries = c.backends
-		}
-	}
-	return nil
-}
-
-// share scales n, a part of defaultConnections, to the configured number of connections.
-func (c Config) share(n uint32) uint32 { return c.Connections / (defaultConnections / n) }

@@ -11,19 +11,9 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// backendsBefore returns the size that the growing maps had in an earlier process, or minBackends if there are none.
-func backendsBefore(c Config) uint32 {
-	m, err := ebpf.LoadPinnedMap(filepath.Join(layoutDir(c.PinDir), balanceMapBackends), nil)
-	if err != nil {
-		return minBackends
-	}
-	defer m.Close()
-	return m.MaxEntries()
-}
-
 // layoutVersion must change with the layout or the meaning of any pinned map. It is a variable so that
 // tests can link a meshd with another one.
-var layoutVersion = "v9"
+var layoutVersion = "v10"
 
 // Slots of mesh_stages, as in overlay/datapath/bpf/hook.h.
 const (

@@ -38,7 +38,7 @@ type Flow struct {
 }
 
 // Flows returns the connections that this node balances, sorted by service and client. They include
-// idle and closed ones, which stay until their room is needed.
+// recently closed ones. It reads the whole table; Uses is much cheaper.
 func (b *Balancer) Flows() ([]Flow, error) {
 	keys := map[uint32]ipvs.Key{}
 	b.mu.Lock()
@@ -75,20 +75,24 @@ func flowOf(k flowKey, f flow, key ipvs.Key, name string, now int64) Flow {
 		Client:  netip.AddrPortFrom(k.Src.netip(), k.Sport.number()),
 		To:      netip.AddrPortFrom(k.Dst.netip(), k.Dport.number()),
 		Backend: netip.AddrPortFrom(f.Dst.netip(), f.Dport.number()),
-		Origin:  OriginContainer,
+		Origin:  originOf(f.Flags),
 		Idle:    time.Duration(max(now-int64(f.Seen), 0)) * time.Second,
 		Closing: f.Flags&flowClosing != 0,
 	}
 	if out.To == out.Backend && key.VIP.IsValid() {
 		out.To = netip.AddrPortFrom(key.VIP, out.To.Port()) // translated at the socket
 	}
-	switch {
-	case f.Flags&flowFromLo != 0:
-		out.Origin = OriginNode
-	case f.Flags&flowIngress != 0 && f.Flags&flowContainer == 0:
-		out.Origin = OriginOutside
-	}
 	return out
+}
+
+func originOf(flags uint16) Origin {
+	switch {
+	case flags&flowFromLo != 0:
+		return OriginNode
+	case flags&flowOrigin == flowIngress:
+		return OriginOutside
+	}
+	return OriginContainer
 }
 
 func compareFlows(a, b Flow) int {

@@ -60,28 +60,37 @@ func (s SYN) Settled() bool {
 	return s.balancer.objects.Flows.Lookup(s.packet.Flow, &f) == nil && f.Flags&(flowAccepted|flowClosing) != 0
 }
 
-// Retry repeats the packet for the client, which does not notice if the backend refuses it. Like New, it needs the node's network namespace.
+// Retry repeats the packet for the client, which does not notice if the backend refuses it.
 func (s SYN) Retry() error {
 	s.balancer.mu.Lock()
 	defer s.balancer.mu.Unlock()
 	return s.balancer.injectLocked(s.packet, retryMark)
 }
 
-// Reset refuses the connection. Like New, it needs the node's network namespace.
+// Reset refuses the connection.
 func (s SYN) Reset() error {
 	s.balancer.mu.Lock()
 	defer s.balancer.mu.Unlock()
 	return errors.Join(ignoreMissing(s.balancer.objects.Flows.Delete(s.packet.Flow)), s.balancer.injectLocked(s.packet, resetMark))
 }
 
-// injectLocked sends a SYN to the program on lo. The socket stays open, since closing one takes the kernel milliseconds.
+// openInjectorLocked opens the packet socket. It stays open, since closing one takes the kernel milliseconds.
+func (b *Balancer) openInjectorLocked() error {
+	if b.injector != nil {
+		return nil
+	}
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("open packet socket: %w", err)
+	}
+	b.injector = os.NewFile(uintptr(fd), "packet socket")
+	return nil
+}
+
+// injectLocked sends a segment to the program on lo.
 func (b *Balancer) injectLocked(p heldPacket, mark int) error {
-	if b.injector == nil {
-		fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
-		if err != nil {
-			return fmt.Errorf("open packet socket: %w", err)
-		}
-		b.injector = os.NewFile(uintptr(fd), "packet socket")
+	if err := b.openInjectorLocked(); err != nil {
+		return err
 	}
 	fd := int(b.injector.Fd())
 	err := errors.Join(unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MARK, mark), unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, int(p.Origin)))

@@ -188,6 +188,13 @@ func TestIngressSameClientThroughTwoNodes(t *testing.T) {
 	})
 }
 
+// closeThrough closes both directions of a connection that has entered at another node.
+func (r *rig) closeThrough(node, client string) {
+	r.container(mesh, tcp(task, client, fin|ack))
+	r.tunnel(mesh, node, tcp(client, task, fin|ack))
+	r.container(mesh, tcp(task, client, ack))
+}
+
 // The task's kernel remembers a closed connection for a minute, and may treat a SYN with
 // the same ports as a stray packet of that connection.
 func TestIngressPortIsFreeAfterTimeWait(t *testing.T) {
@@ -195,7 +202,7 @@ func TestIngressPortIsFreeAfterTimeWait(t *testing.T) {
 	b := newRig(t)
 	b.set(publishedState(nodeB, ipvs.TCP, backend(task)))
 	is(t, "through A", b.tunnel(mesh, nodeA, tcp(client, task, syn)), tunnelled, client, task)
-	b.container(mesh, tcp(task, client, fin|ack))
+	b.closeThrough(nodeA, client)
 	soon := b.tunnel(mesh, nodeC, tcp(client, task, syn))
 	if soon.src.Port() == 40000 {
 		t.Fatalf("through C soon after: %v", soon)
@@ -240,12 +247,11 @@ func TestIngressWithoutFreePorts(t *testing.T) {
 	const nodeC, live = "192.0.2.3", 40000
 	b := newRigOf(t, ModeAuto, 1<<17)
 	b.set(publishedState(nodeB, ipvs.TCP, backend(task)))
-	onOneCPU(t)
 	at := func(port int) string { return fmt.Sprintf("198.51.100.7:%d", port) }
 	for port := 1024; port < 1<<16; port++ {
 		b.tunnel(mesh, nodeA, tcp(at(port), task, syn))
 		if port != live {
-			b.container(mesh, tcp(task, at(port), fin|ack))
+			b.closeThrough(nodeA, at(port))
 		}
 	}
 	for port := 50000; port < 50200; port++ {

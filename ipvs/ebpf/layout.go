@@ -288,50 +288,9 @@ func targetsOf(state ipvs.State) map[targetKey]bool {
 // algorithms are those of enum algorithm, in order.
 func algorithms() []ipvs.Algorithm { return ipvs.Algorithms() }
 
-// The connections of bpf/tracked.h.
-type (
-	flowKey struct {
-		Src, Dst         addr
-		Sport, Dport     port
-		Proto, Direction uint8
-		_                uint16
-		VNI              uint32
-	}
-	flow struct {
-		Src, Dst, Entry           addr
-		Sport, Dport, BackendPort port
-		Flags                     uint16
-		Ifindex, Service, Seen    uint32
-		Awaited                   [4]byte // network byte order
-	}
-	enteredKey struct {
-		Flow  flowKey
-		Entry addr
-	}
-)
-
-// The values of enum direction and the flags that flows.go and move.go use.
-const (
-	forwardFlow   = 0
-	reverseFlow   = 1
-	enteredFlow   = 2
-	flowIngress   = 1
-	flowFromLo    = 2
-	flowContainer = 4
-	flowClosing   = 8
-	flowAccepted  = 16
-	flowServed    = 32
-	flowLate      = 64
-	flowReset     = 128
-	flowReturn    = 256
-	flowHeld      = 16384
-	flowAssured   = 2048
-	flowShared    = 8192
-)
-
 // dropReasons are those of bpf/tracked.h, in order.
 func dropReasons() []string {
-	return []string{"no-backend", "backend-gone", "fragment", "protocol", "rewrite", "no-forwarding", "too-big"}
+	return []string{"no-backend", "backend-gone", "fragment", "protocol", "rewrite", "no-forwarding", "too-big", "table-full", "no-entry"}
 }
 
 func (c *counters) add(o counters) {

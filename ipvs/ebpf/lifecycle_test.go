@@ -85,14 +85,14 @@ func TestMissingOverlay(t *testing.T) {
 	}
 }
 
-// One of a connection's two entries may be evicted before the other.
+// Earlier versions have evicted one of a connection's two entries before the other.
 func TestEvictedReverseEntryIsRestored(t *testing.T) {
 	r := newOwnRig(t)
 	r.set(vipState(backend("10.1.0.2")))
 	r.container(net1, tcp("10.1.0.9:40000", vip+":80", syn))
 	forget := func(direction byte) {
 		var err error
-		for k := range all[[44]byte, [72]byte](r.b.objects.Flows, &err) {
+		for k := range all[[44]byte, flow](r.b.objects.Flows, &err) {
 			if k[37] == direction {
 				err = errors.Join(err, r.b.objects.Flows.Delete(k))
 			}

@@ -20,6 +20,7 @@ const (
 	localMapBackends           = "backends"
 	localMapClients            = "clients"
 	localMapCounters           = "counters"
+	localMapDialled            = "dialled"
 	localMapDrops              = "drops"
 	localMapEntered            = "entered"
 	localMapFlows              = "flows"
@@ -34,8 +35,6 @@ const (
 	localMapRefusals           = "refusals"
 	localMapServices           = "services"
 	localMapSlots              = "slots"
-	localMapSocketRing         = "socket_ring"
-	localMapSocketUsages       = "socket_usages"
 	localMapSockets            = "sockets"
 	localMapStrangers          = "strangers"
 	localMapTargets            = "targets"
@@ -108,32 +107,31 @@ type localProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type localMapSpecs struct {
-	Affinities   *ebpf.MapSpec `ebpf:"affinities"`
-	Backends     *ebpf.MapSpec `ebpf:"backends"`
-	Clients      *ebpf.MapSpec `ebpf:"clients"`
-	Counters     *ebpf.MapSpec `ebpf:"counters"`
-	Drops        *ebpf.MapSpec `ebpf:"drops"`
-	Entered      *ebpf.MapSpec `ebpf:"entered"`
-	Flows        *ebpf.MapSpec `ebpf:"flows"`
-	Groups       *ebpf.MapSpec `ebpf:"groups"`
-	Health       *ebpf.MapSpec `ebpf:"health"`
-	Known        *ebpf.MapSpec `ebpf:"known"`
-	Led          *ebpf.MapSpec `ebpf:"led"`
-	Loads        *ebpf.MapSpec `ebpf:"loads"`
-	Node         *ebpf.MapSpec `ebpf:"node"`
-	NodeAddrs    *ebpf.MapSpec `ebpf:"node_addrs"`
-	Published    *ebpf.MapSpec `ebpf:"published"`
-	Refusals     *ebpf.MapSpec `ebpf:"refusals"`
-	Services     *ebpf.MapSpec `ebpf:"services"`
-	Slots        *ebpf.MapSpec `ebpf:"slots"`
-	SocketRing   *ebpf.MapSpec `ebpf:"socket_ring"`
-	SocketUsages *ebpf.MapSpec `ebpf:"socket_usages"`
-	Sockets      *ebpf.MapSpec `ebpf:"sockets"`
-	Strangers    *ebpf.MapSpec `ebpf:"strangers"`
-	Targets      *ebpf.MapSpec `ebpf:"targets"`
-	Turns        *ebpf.MapSpec `ebpf:"turns"`
-	Unproven     *ebpf.MapSpec `ebpf:"unproven"`
-	Workers      *ebpf.MapSpec `ebpf:"workers"`
+	Affinities *ebpf.MapSpec `ebpf:"affinities"`
+	Backends   *ebpf.MapSpec `ebpf:"backends"`
+	Clients    *ebpf.MapSpec `ebpf:"clients"`
+	Counters   *ebpf.MapSpec `ebpf:"counters"`
+	Dialled    *ebpf.MapSpec `ebpf:"dialled"`
+	Drops      *ebpf.MapSpec `ebpf:"drops"`
+	Entered    *ebpf.MapSpec `ebpf:"entered"`
+	Flows      *ebpf.MapSpec `ebpf:"flows"`
+	Groups     *ebpf.MapSpec `ebpf:"groups"`
+	Health     *ebpf.MapSpec `ebpf:"health"`
+	Known      *ebpf.MapSpec `ebpf:"known"`
+	Led        *ebpf.MapSpec `ebpf:"led"`
+	Loads      *ebpf.MapSpec `ebpf:"loads"`
+	Node       *ebpf.MapSpec `ebpf:"node"`
+	NodeAddrs  *ebpf.MapSpec `ebpf:"node_addrs"`
+	Published  *ebpf.MapSpec `ebpf:"published"`
+	Refusals   *ebpf.MapSpec `ebpf:"refusals"`
+	Services   *ebpf.MapSpec `ebpf:"services"`
+	Slots      *ebpf.MapSpec `ebpf:"slots"`
+	Sockets    *ebpf.MapSpec `ebpf:"sockets"`
+	Strangers  *ebpf.MapSpec `ebpf:"strangers"`
+	Targets    *ebpf.MapSpec `ebpf:"targets"`
+	Turns      *ebpf.MapSpec `ebpf:"turns"`
+	Unproven   *ebpf.MapSpec `ebpf:"unproven"`
+	Workers    *ebpf.MapSpec `ebpf:"workers"`
 }
 
 // localVariableSpecs contains global variables before they are loaded into the kernel.
@@ -162,32 +160,31 @@ func (o *localObjects) Close() error {
 //
 // It can be passed to loadLocalObjects or ebpf.CollectionSpec.LoadAndAssign.
 type localMaps struct {
-	Affinities   *ebpf.Map `ebpf:"affinities"`
-	Backends     *ebpf.Map `ebpf:"backends"`
-	Clients      *ebpf.Map `ebpf:"clients"`
-	Counters     *ebpf.Map `ebpf:"counters"`
-	Drops        *ebpf.Map `ebpf:"drops"`
-	Entered      *ebpf.Map `ebpf:"entered"`
-	Flows        *ebpf.Map `ebpf:"flows"`
-	Groups       *ebpf.Map `ebpf:"groups"`
-	Health       *ebpf.Map `ebpf:"health"`
-	Known        *ebpf.Map `ebpf:"known"`
-	Led          *ebpf.Map `ebpf:"led"`
-	Loads        *ebpf.Map `ebpf:"loads"`
-	Node         *ebpf.Map `ebpf:"node"`
-	NodeAddrs    *ebpf.Map `ebpf:"node_addrs"`
-	Published    *ebpf.Map `ebpf:"published"`
-	Refusals     *ebpf.Map `ebpf:"refusals"`
-	Services     *ebpf.Map `ebpf:"services"`
-	Slots        *ebpf.Map `ebpf:"slots"`
-	SocketRing   *ebpf.Map `ebpf:"socket_ring"`
-	SocketUsages *ebpf.Map `ebpf:"socket_usages"`
-	Sockets      *ebpf.Map `ebpf:"sockets"`
-	Strangers    *ebpf.Map `ebpf:"strangers"`
-	Targets      *ebpf.Map `ebpf:"targets"`
-	Turns        *ebpf.Map `ebpf:"turns"`
-	Unproven     *ebpf.Map `ebpf:"unproven"`
-	Workers      *ebpf.Map `ebpf:"workers"`
+	Affinities *ebpf.Map `ebpf:"affinities"`
+	Backends   *ebpf.Map `ebpf:"backends"`
+	Clients    *ebpf.Map `ebpf:"clients"`
+	Counters   *ebpf.Map `ebpf:"counters"`
+	Dialled    *ebpf.Map `ebpf:"dialled"`
+	Drops      *ebpf.Map `ebpf:"drops"`
+	Entered    *ebpf.Map `ebpf:"entered"`
+	Flows      *ebpf.Map `ebpf:"flows"`
+	Groups     *ebpf.Map `ebpf:"groups"`
+	Health     *ebpf.Map `ebpf:"health"`
+	Known      *ebpf.Map `ebpf:"known"`
+	Led        *ebpf.Map `ebpf:"led"`
+	Loads      *ebpf.Map `ebpf:"loads"`
+	Node       *ebpf.Map `ebpf:"node"`
+	NodeAddrs  *ebpf.Map `ebpf:"node_addrs"`
+	Published  *ebpf.Map `ebpf:"published"`
+	Refusals   *ebpf.Map `ebpf:"refusals"`
+	Services   *ebpf.Map `ebpf:"services"`
+	Slots      *ebpf.Map `ebpf:"slots"`
+	Sockets    *ebpf.Map `ebpf:"sockets"`
+	Strangers  *ebpf.Map `ebpf:"strangers"`
+	Targets    *ebpf.Map `ebpf:"targets"`
+	Turns      *ebpf.Map `ebpf:"turns"`
+	Unproven   *ebpf.Map `ebpf:"unproven"`
+	Workers    *ebpf.Map `ebpf:"workers"`
 }
 
 func (m *localMaps) Close() error {
@@ -196,6 +193,7 @@ func (m *localMaps) Close() error {
 		m.Backends,
 		m.Clients,
 		m.Counters,
+		m.Dialled,
 		m.Drops,
 		m.Entered,
 		m.Flows,
@@ -210,8 +208,6 @@ func (m *localMaps) Close() error {
 		m.Refusals,
 		m.Services,
 		m.Slots,
-		m.SocketRing,
-		m.SocketUsages,
 		m.Sockets,
 		m.Strangers,
 		m.Targets,

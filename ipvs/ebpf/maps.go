@@ -89,10 +89,12 @@ func (e *FullError) Unwrap() error { return e.Err }
 func remedy(name string) string {
 	const fewer = "keep this node off some networks by constraints, or have fewer services on them"
 	switch name {
-	case "services", "turns":
+	case "services", "turns", "groups":
 		return "one for each virtual address and published port; " + fewer
 	case "slots":
 		return "one for each task of a service, as often as it weighs (mesh.lb.weight, mesh.weight), or some thousand for mesh.lb=maglev; lower the weights, or " + fewer
+	case "flows", "entered":
+		return "for its connections; raise meshd --max-connections"
 	case "clients":
 		return "one for each network of each container here; run fewer containers on this node"
 	case "node_addrs":

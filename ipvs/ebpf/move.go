@@ -9,6 +9,7 @@ import (
 
 	"github.com/cilium/ebpf"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -46,6 +47,7 @@ func (b *Balancer) move(do func(*mover)) error {
 
 // each returns the connections for which step succeeds.
 func (b *Balancer) each(list []ipvs.Connection, step func(*mover, ipvs.Connection) bool) (done []ipvs.Connection, err error) {
+	defer b.miscounted.Store(true)
 	err = b.move(func(m *mover) {
 		for _, c := range list {
 			if m.err == nil && step(m, c) && m.err == nil {
@@ -60,16 +62,19 @@ func (b *Balancer) each(list []ipvs.Connection, step func(*mover, ipvs.Connectio
 func (b *Balancer) Offer(a netip.Addr) (list []ipvs.Connection, err error) {
 	err = b.move(func(m *mover) {
 		for k, f := range all[flowKey, flow](m.maps.Flows, &m.err) {
-			if k.Direction != forwardFlow || k.Dst != addrOf(a) || f.Flags&(flowIngress|flowFromLo|flowContainer) != flowIngress {
+			if k.Direction != forwardFlow || k.Dst != addrOf(a) || !f.fromOutside() {
 				continue
 			}
 			c := ipvs.Connection{Phase: phaseOf(k, f), Translation: ipvs.Translation{
 				Protocol: ipvs.Protocol(k.Proto),
 				Client:   k.Src.with(k.Sport), To: k.Dst.with(k.Dport), Source: f.Src.with(f.Sport), Backend: f.Dst.with(f.Dport),
 			}}
-			if c.Protocol == ipvs.UDP { // its client may only listen
+			if c.Protocol == ipvs.UDP || c.Phase == ipvs.Closing { // its client may only listen
 				if back, ok := m.get(m.reverse(c)); ok && back.restores(c) {
 					f.Seen = max(f.Seen, back.Seen)
+					if back.ended() {
+						c.Phase = ipvs.Closed
+					}
 				}
 			}
 			c.Idle = duration(m.now - min(f.Seen, m.now))
@@ -104,7 +109,7 @@ func (b *Balancer) Adopt(list []ipvs.Connection, device int) ([]ipvs.Connection,
 	var serving func(ipvs.Translation) (ipvs.Key, ipvs.Backend, bool)
 	return b.each(list, func(m *mover, c ipvs.Connection) bool {
 		if serving == nil {
-			serving, b.countedAt = m.state.Serving(), b.countedAt.Add(-rereadEvery)
+			serving = m.state.Serving()
 		}
 		key, backend, ok := serving(c.Translation)
 		f := flow{
@@ -113,6 +118,7 @@ func (b *Balancer) Adopt(list []ipvs.Connection, device int) ([]ipvs.Connection,
 		}
 		if c.Phase != ipvs.Open {
 			f.Flags |= flowClosing
+			f.Tracking.Far = conntable.Fin // nobody knows which end has closed it, so a tickle will find its end
 		}
 		if slices.Contains(m.state.NodeAddrs, c.Client.Addr()) {
 			f.Flags |= flowFromLo
@@ -132,7 +138,7 @@ func (m *mover) adopt(c ipvs.Connection, f flow) bool {
 		return have == have.leading(c.Source, c.Backend)
 	}
 	back, taken := m.get(m.reverse(c))
-	if taken && back.Entry == (addr{}) && back.Flags&flowClosing == 0 && !back.restores(c) {
+	if taken && back.Entry == (addr{}) && !back.ended() && !back.restores(c) {
 		return false
 	}
 	if back.Entry == (addr{}) || back.Flags&flowShared == 0 {
@@ -152,7 +158,7 @@ func (b *Balancer) Follow(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ip
 		if own, ok := m.get(m.forward(c)); ok && from.Here() {
 			m.share(m.forward(c), own, 0)
 		}
-		ended := f.Flags & (flowClosing | flowReset)
+		ended, tracking := f.Flags&(flowClosing|flowReset), f.Tracking
 		if to.Here() {
 			f, ok = m.get(m.forward(c))
 			f, ok = f.leading(c.To, c.Client), ok && f.Dst == k.Src && f.Sport == k.Dport
@@ -161,6 +167,7 @@ func (b *Balancer) Follow(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ip
 			ok = m.lead(c, to, k)
 		}
 		f.Flags |= ended
+		f.Tracking = tracking
 		return ok && m.share(k, f, followedSeconds)
 	})
 }

@@ -68,6 +68,12 @@ func loadInto(dir string, c Config, working *objects) (*objects, error) {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("overlay's switches: %w", err)
 	}
+	dialled := spec.Maps[balanceMapDialled].Copy()
+	dialled.Pinning = ebpf.PinByName
+	if shared[balanceMapDialled], err = ebpf.NewMapWithOptions(dialled, ebpf.MapOptions{PinPath: c.PinDir}); err != nil {
+		return nil, fmt.Errorf("translations of sockets: %w", err)
+	}
+	defer shared[balanceMapDialled].Close()
 	if working != nil {
 		shared[balanceMapSuspects] = working.Suspects
 	}
@@ -89,7 +95,8 @@ func (o *objects) loadLocal(dir string, c Config) error {
 	if err := c.size(spec); err != nil {
 		return err
 	}
-	return spec.LoadAndAssign(&o.local, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: dir}})
+	shared := map[string]*ebpf.Map{localMapDialled: o.Dialled}
+	return spec.LoadAndAssign(&o.local, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: dir}, MapReplacements: shared})
 }
 
 // Close closes the file descriptors.

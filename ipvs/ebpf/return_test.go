@@ -42,7 +42,7 @@ func TestDirectReturn(t *testing.T) {
 		over.note = noteOf(in)
 		is(t, "at B", b.tunnel(mesh, nodeA, over), tunnelled, client, task)
 		first := b.container(mesh, pkt(task, client, syn|ack))
-		is(t, "first answer at B", first, container, nodeA+":8080", client)
+		is(t, "first answer at B", first, container, map[ipvs.Protocol]string{ipvs.TCP: task, ipvs.UDP: nodeA + ":8080"}[proto], client)
 		if proto == ipvs.TCP && (first.verdict != toNode || first.node.String() != nodeA || first.vni != mesh) {
 			t.Fatalf("the SYN|ACK must pass A: %v", first)
 		}

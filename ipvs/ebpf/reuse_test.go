@@ -76,13 +76,19 @@ func (r *rig) reset() {
 		r.must(err)
 		r.must(errors.Join(emptyMap(m), m.Close()))
 	}
-	r.b = &Balancer{config: r.b.config, netns: r.b.netns, objects: o}
+	r.b = &Balancer{config: r.b.config, netns: r.b.netns, objects: o, injector: r.b.injector}
 }
 
 func emptyMap(m *ebpf.Map) error {
 	switch kind := m.Type(); {
-	case kind == ebpf.ProgramArray || m.Flags()&unix.BPF_F_RDONLY_PROG != 0:
+	case kind == ebpf.ProgramArray || kind == ebpf.SkStorage || m.Flags()&unix.BPF_F_RDONLY_PROG != 0:
 		return nil
+	case kind == ebpf.Queue:
+		for {
+			if err := m.LookupAndDelete(nil, make([]byte, m.ValueSize())); err != nil {
+				return ignoreMissing(err)
+			}
+		}
 	case kind == ebpf.RingBuf:
 		return emptyRing(m)
 	case kind == ebpf.Array || kind == ebpf.PerCPUArray:

@@ -1,18 +1,18 @@
 package ebpf
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"path/filepath"
-	"runtime"
 	"testing"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/need"
@@ -107,7 +107,7 @@ func (r *rig) start() {
 	r.t.Helper()
 	b, err := New(Config{
 		HooksPath: filepath.Join(r.dir, "mesh_stages"), PinDir: filepath.Join(r.dir, "ipvs"),
-		Connections: r.connections, Mode: r.mode, Logger: slog.New(slog.DiscardHandler), backends: r.backends,
+		Connections: r.connections, Mode: r.mode, Logger: slog.New(slog.DiscardHandler), backends: r.backends, manualSweeps: true,
 	})
 	if err != nil {
 		r.t.Fatal(err)
@@ -131,34 +131,30 @@ func (r *rig) set(s ipvs.State) {
 	}
 }
 
-// onOneCPU runs the rest of the test on one processor. Each processor has its own random position in the ring of stage/table.h.
-// After a move to another one, a new connection may replace a recent one that is not assured, although the ring has room.
-func onOneCPU(t *testing.T) {
-	t.Helper()
-	runtime.LockOSThread() // never unlocked: the thread ends with the test
-	var cpus unix.CPUSet
-	if err := unix.SchedGetaffinity(0, &cpus); err != nil {
-		t.Fatal(err)
-	}
-	for cpu := 0; cpus.Count() > 1; cpu++ {
-		cpus.Clear(cpu)
-	}
-	if err := unix.SchedSetaffinity(0, &cpus); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// pass ages all connections. It changes seen, the second to last word of struct flow.
+// pass ages all connections.
 func (r *rig) pass(seconds uint32) {
 	r.t.Helper()
 	var err error
-	for k, v := range all[[44]byte, [72]byte](r.b.objects.Flows, &err) {
-		putNative(v[64:], nativeEndian(v[64:])-seconds)
-		err = errors.Join(err, r.b.objects.Flows.Put(k, v))
+	for k, v := range maps.Collect(all[flowKey, flow](r.b.objects.Flows, &err)) {
+		v.Seen -= seconds
+		r.must(r.b.objects.Flows.Put(&k, &v))
 	}
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	r.must(err)
+}
+
+// sweep does what meshd does from time to time, except that it sends no tickles.
+func (r *rig) sweep() *sweep {
+	r.t.Helper()
+	s := r.b.newSweep()
+	r.must(s.run())
+	return s
+}
+
+func (r *rig) counts() *conntable.Counts {
+	r.t.Helper()
+	c, err := r.b.connections().Counts()
+	r.must(err)
+	return c
 }
 
 // buff is struct __sk_buff as far as the programs use it.

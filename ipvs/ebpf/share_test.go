@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -119,7 +120,6 @@ func TestFloodKeepsConnectionsOfOthers(t *testing.T) {
 func TestFloodKeepsActiveUDPFlows(t *testing.T) {
 	r := newRigOf(t, ModeAuto, shareConnections)
 	r.set(busyState())
-	onOneCPU(t)
 	flood := func(from, to int) {
 		for i := from; i < to; i++ {
 			r.underlay(udp(fmt.Sprintf("203.0.%d.%d:%d", i>>8, i&255, 1024+i), nodeA+":8080", "x"))
@@ -150,7 +150,7 @@ func TestClientBeyondItsShareKeepsActiveConnections(t *testing.T) {
 		used[from] = to
 		for j := range 5 {
 			short, _ := open(20000 + 5*i + j)
-			r.container(net1, tcp(short, vip+":80", fin|ack))
+			r.container(net1, tcp(short, vip+":80", rst))
 		}
 	}
 	lost := 0
@@ -199,16 +199,12 @@ func TestHandshakeAssuresConnection(t *testing.T) {
 			state.Services = append(state.Services, plain)
 			r.set(state)
 			handshake(r)
-			var share usage
-			if err := r.b.objects.Usages.Lookup(uint32(0), &share); err != nil || share.Entries != 0 {
-				t.Errorf("%d entries are not assured, %v", share.Entries, err)
+			if got := r.counts().Parts; got != [4]int32{conntable.Established: 1} {
+				t.Errorf("the parts have %v connections, want one that is established", got)
 			}
 		})
 	}
 }
-
-// usage is struct usage of stage/table.h.
-type usage struct{ Entries, Made uint32 }
 
 // First fragments of packets that are never completed do not evict the ports recorded for other senders' packets.
 func TestFloodKeepsFragmentsOfOthers(t *testing.T) {

@@ -1,6 +1,7 @@
 package ebpf
 
 import (
+	"errors"
 	"net"
 	"runtime"
 	"testing"
@@ -81,7 +82,8 @@ func TestFloodKeepsTranslationsOfOtherSockets(t *testing.T) {
 			}
 			defer unix.Close(fd)
 			for port := 1; port < 1<<16; port += 2 {
-				if err := unix.Sendto(fd, []byte("x"), 0, &unix.SockaddrInet4{Port: port, Addr: ap(vip + ":0").Addr().As4()}); err != nil {
+				err := unix.Sendto(fd, []byte("x"), 0, &unix.SockaddrInet4{Port: port, Addr: ap(vip + ":0").Addr().As4()})
+				if err != nil && !errors.Is(err, unix.ENETUNREACH) { // without room the VIP stays, to which this namespace has no route
 					return err
 				}
 			}

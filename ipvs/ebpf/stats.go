@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/cilium/ebpf"
 
@@ -140,15 +141,22 @@ func (b *Balancer) Fill() (map[string]Fill, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read load balancer maps: %w", err)
 		}
-		out[info.Name] = Fill{Entries: n, Capacity: capacity(info.Name, m)}
+		out[info.Name] = Fill{Entries: n, Capacity: capacity(info.Name, int(m.MaxEntries()))}
 	}
 	return out, nil
 }
 
-// capacity returns the maximum size of a map, to which it may still have to grow.
-func capacity(name string, m *ebpf.Map) int {
-	if slices.Contains(growing(), name) {
-		return maxBackends
-	}
-	return int(m.MaxEntries())
+// ConnectionTable says how full the table of connections is.
+type ConnectionTable struct {
+	// Connections does not count closed ones.
+	Connections, Limit int
+	// Refused counts the attempts for which there was no room. RefusedAt is the time of the last one, or zero.
+	Refused   uint64
+	RefusedAt time.Time
+}
+
+// Table returns how full the table of connections is.
+func (b *Balancer) Table() (ConnectionTable, error) {
+	s, err := b.connections().Status()
+	return ConnectionTable(s), err
 }

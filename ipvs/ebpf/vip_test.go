@@ -186,6 +186,8 @@ func TestClosedVIPConnectionDoesNotAffectDirectOnes(t *testing.T) {
 		r.container(net1, tcp("10.1.0.9:40000", vip+":80", syn))
 		r.tunnel(net1, "192.0.2.2", tcp("10.1.0.2:80", "10.1.0.9:40000", last))
 		if last != rst { // after a reset, the task has already forgotten the connection
+			r.container(net1, tcp("10.1.0.9:40000", vip+":80", last))
+			r.tunnel(net1, "192.0.2.2", tcp("10.1.0.2:80", "10.1.0.9:40000", ack))
 			soon := r.container(net1, tcp("10.1.0.9:40000", "10.1.0.2:80", syn))
 			if soon.src.Port() == 40000 {
 				t.Fatalf("while the task may know the former connection: %v", soon)

@@ -26,6 +26,8 @@ const (
 // ErrUnknownBalancer is returned for a BalancerConfig.Balancer that is none of the above.
 var ErrUnknownBalancer = errors.New("balancer must be auto, ebpf or ipvs")
 
+var errNotMeasured = errors.New("only the eBPF load balancer measures connections")
+
 // Balancer balances this node's connections with eBPF, or with nftables if the kernel lacks it. IPVS inside containers may handle virtual IPs.
 type Balancer struct {
 	edgeBalancer
@@ -44,6 +46,8 @@ type BalancerConfig struct {
 	Balancer string
 	// Mode selects where eBPF translates virtual IPs to backends.
 	Mode ebpf.Mode
+	// Connections is the limit of the table of connections, and of that of network policy. Zero selects the default.
+	Connections uint32
 	// RunDir holds state that must survive a restart of the daemon, but not of the machine.
 	RunDir string
 	Logger *slog.Logger
@@ -71,7 +75,7 @@ func OpenBalancer(cfg BalancerConfig, o *overlay.Overlay, path Datapath) (*Balan
 		b.former = nat.New()
 		b.edgeBalancer, err = ebpf.New(ebpf.Config{
 			HooksPath: o.HooksPath(), PinDir: filepath.Join(cfg.RunDir, "bpf", "ipvs"), Logger: cfg.Logger,
-			Mode: cfg.Mode, NoSockets: b.layers.Leads, Admit: path.Admit,
+			Mode: cfg.Mode, NoSockets: b.layers.Leads, Admit: path.Admit, Connections: cfg.Connections,
 		})
 	}
 	b.layers.Node = b.edgeBalancer
@@ -153,7 +157,15 @@ func (b *Balancer) Contacts(visit func(ebpf.Contact)) error {
 	if counted, ok := b.edgeBalancer.(*ebpf.Balancer); ok && !b.layers.Leads {
 		return counted.Contacts(visit)
 	}
-	return errors.New("only the eBPF load balancer measures connections")
+	return errNotMeasured
+}
+
+// AllUses is like Uses, but needs eBPF for all connections.
+func (b *Balancer) AllUses() ([]ebpf.Use, error) {
+	if _, ok := b.edgeBalancer.(*ebpf.Balancer); ok && !b.layers.Leads {
+		return b.Uses()
+	}
+	return nil, errNotMeasured
 }
 
 // Damage implements ipvs.Inspector.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/ipvs/nat"
@@ -123,6 +124,7 @@ type uncounted struct{ *nat.Balancer }
 
 func (uncounted) Stats() (ebpf.Stats, error)         { return ebpf.Stats{}, nil }
 func (uncounted) Flows() ([]ebpf.Flow, error)        { return nil, nil }
+func (uncounted) Uses() ([]ebpf.Use, error)          { return nil, nil }
 func (uncounted) Damage() ([]ipvs.Difference, error) { return nil, nil }
 
 // Suspects reports none, since nftables does not count failures.
@@ -144,4 +146,22 @@ func MapFills(o *overlay.Overlay, b *Balancer) ([]observe.MapFill, error) {
 		out = append(out, observe.MapFill{Part: "balancer", Map: name, Entries: f.Entries, Capacity: f.Capacity})
 	}
 	return out, err
+}
+
+// ConnectionTables returns how full the tables of connections are, by the part that keeps them. Without eBPF there are none.
+func ConnectionTables(b *Balancer, p *Policy) (map[string]conntable.Status, error) {
+	counted, ok := b.edgeBalancer.(*ebpf.Balancer)
+	if !ok {
+		return nil, nil
+	}
+	balanced, err := counted.Table()
+	if err != nil {
+		return nil, err
+	}
+	tables := map[string]conntable.Status{"balancer": conntable.Status(balanced)}
+	filtered, err := p.programs.Table()
+	if filtered.Limit > 0 {
+		tables["policy"] = filtered
+	}
+	return tables, err
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs/lvs"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/overlay"
@@ -52,7 +53,7 @@ func (cfg KernelConfig) newPolicy(o *overlay.Overlay, path Datapath, files *poli
 	if path.Driver == overlay.DriverBridge {
 		c.Filter, c.Watch, supported = table.Wrap(policyfilter.New(plan.ResolverPort)), policyfilter.Watch, policyfilter.CanEnforce
 	} else {
-		p.programs = ebpf.New(o)
+		p.programs = ebpf.New(o, conntable.Limit(cfg.Balancer.Connections))
 		c.Filter = table.Wrap(p.programs)
 	}
 	c.Inherited = func() bool { return !driverChanges(o, path.Driver) && (p.programs == nil || p.programs.Inherited()) }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
@@ -42,18 +41,12 @@ type Client struct {
 	// Service is the ID of the client's own service, or empty.
 	Service string `json:",omitempty"`
 	Port    uint16
-	// Open is the number of open connections. Recent is the number of those with a packet in the last seconds, closed ones included: the
-	// kernel counts new connections for each service, but not for each client, so clients are assumed to have a part of them like that
-	// of Recent.
+	// Open is the number of open connections, and Recent that of new ones in the last seconds.
 	Open, Recent int
 }
 
-const (
-	// recentIdle is how long the last packet of a recent connection may be ago.
-	recentIdle = 10 * time.Second
-	// maxClients is the number of clients that the report has for each way to a service, the busiest first.
-	maxClients = 100
-)
+// maxClients is the number of clients that the report has for each way to a service, the busiest first.
+const maxClients = 100
 
 // Activity returns the load of the node, the connections to services that it balances, and the requests to its HTTP proxy.
 func (o *Observer) Activity(ctx context.Context) (Activity, error) {
@@ -65,11 +58,11 @@ func (o *Observer) Activity(ctx context.Context) (Activity, error) {
 	if err != nil {
 		return Activity{}, err
 	}
-	flows, err := o.Balancer.Flows()
+	uses, err := o.Balancer.Uses()
 	if err != nil {
 		return Activity{}, err
 	}
-	clients := clientsOf(o.View(), flows)
+	clients := clientsOf(o.View(), uses)
 	out := Activity{Load: load, Routes: proxied{o.Proxy}.requests(), Refusals: o.recentRefusals()}
 	if o.Samples != nil && out.Routes != nil { // do not wait twice for a proxy that hangs
 		out.Samples, _ = o.Samples(ctx) // an older proxy has none
@@ -87,7 +80,7 @@ func (o *Observer) Activity(ctx context.Context) (Activity, error) {
 }
 
 // clientsOf counts connections by their service and their client.
-func clientsOf(v View, flows []ebpf.Flow) map[ipvs.Key][]Client {
+func clientsOf(v View, uses []ebpf.Use) map[ipvs.Key][]Client {
 	type client struct {
 		origin, service string
 		port            uint16
@@ -101,32 +94,27 @@ func clientsOf(v View, flows []ebpf.Flow) map[ipvs.Key][]Client {
 		}
 	}
 	counts := map[ipvs.Key]map[client]*Client{}
-	for _, f := range flows {
-		state := flowState(f)
-		if state != flowOpen && f.Idle > recentIdle {
+	for _, u := range uses {
+		if u.Open == 0 && u.Recent == 0 {
 			continue
 		}
-		if v.Desired.IPVS.IsPortForward(f.Key) {
+		if v.Desired.IPVS.IsPortForward(u.Key) {
 			continue // the HTTP proxy reuses its connections, so its requests are counted instead
 		}
-		c := client{string(f.Origin), "", f.To.Port()}
-		if f.Origin == ebpf.OriginContainer {
-			c.service = services[ownerKey{f.Key.VNI, f.Client.Addr()}]
+		c := client{string(u.Origin), "", u.Port}
+		if u.Origin == ebpf.OriginContainer {
+			c.service = services[ownerKey{u.Key.VNI, u.Client}]
 		}
-		if counts[f.Key] == nil {
-			counts[f.Key] = map[client]*Client{}
+		if counts[u.Key] == nil {
+			counts[u.Key] = map[client]*Client{}
 		}
-		n := counts[f.Key][c]
+		n := counts[u.Key][c]
 		if n == nil {
 			n = &Client{Origin: c.origin, Service: c.service, Port: c.port}
-			counts[f.Key][c] = n
+			counts[u.Key][c] = n
 		}
-		if state == flowOpen {
-			n.Open++
-		}
-		if f.Idle <= recentIdle {
-			n.Recent++
-		}
+		n.Open += u.Open
+		n.Recent += u.Recent
 	}
 	out := map[ipvs.Key][]Client{}
 	for key, all := range counts {

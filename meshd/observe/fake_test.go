@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/dns"
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/plan"
@@ -116,6 +117,20 @@ func (b fakeBalancer) Stats() (ebpf.Stats, error) {
 func (b fakeBalancer) Flows() ([]ebpf.Flow, error) { return b.f.flows, nil }
 func (b fakeBalancer) Held() (ipvs.State, error)   { return b.f.held, nil }
 
+func (b fakeBalancer) Uses() (uses []ebpf.Use, _ error) {
+	for _, f := range b.f.flows {
+		u := ebpf.Use{Key: f.Key, Origin: f.Origin, Client: f.Client.Addr(), Backend: f.Backend.Addr(), Port: f.To.Port(), Tracked: 1}
+		if !f.Closing {
+			u.Open = 1
+		}
+		if f.Idle < 10*time.Second {
+			u.Recent = 1
+		}
+		uses = append(uses, u)
+	}
+	return uses, nil
+}
+
 type fakeResolver struct {
 	*dns.Server
 	f *fakes
@@ -209,6 +224,9 @@ func (f *fakes) observer(t testing.TB) *Observer {
 			Overlay: f, Keeper: fakeKeeper{f}, Balancer: fakeBalancer{f}, Resolver: fakeResolver{f.resolver, f},
 			Redirects: func(task string, _ netip.AddrPort) bool { return task == "t3" },
 			View:      func() View { return f.view }, Member: func() Member { return f.member },
+			Tables: func() (map[string]conntable.Status, error) {
+				return map[string]conntable.Status{"balancer": {Connections: 3, Limit: 1024, Refused: 2}}, nil
+			},
 			Maps: func() ([]MapFill, error) { return []MapFill{{"balancer", "slots", 7, 100}}, nil },
 		},
 		Version: "1.2.3", Clock: func() time.Time { return time.Unix(1000, 0) },

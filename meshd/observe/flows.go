@@ -4,7 +4,10 @@ import (
 	"context"
 	"net/netip"
 	"strconv"
+	"time"
 
+	"github.com/meshd/meshd/internal/conntable"
+	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/report"
 )
@@ -76,4 +79,24 @@ func flowOf(v View, owners map[ownerKey]owner, f ebpf.Flow, state string) Flow {
 		Client: f.Client, To: f.To, Backend: f.Backend, Task: backend.task, Node: backend.node,
 		Origin: string(f.Origin), State: state, IdleSeconds: int(f.Idle.Seconds()),
 	}
+}
+
+// States of connections.
+const (
+	flowOpen    = "open"
+	flowIdle    = "idle"
+	flowClosing = "closing"
+)
+
+// udpIdle is the time after which a UDP flow without packets counts as idle, until it is removed.
+const udpIdle = conntable.IdleTime * time.Second
+
+func flowState(f ebpf.Flow) string {
+	switch {
+	case f.Closing:
+		return flowClosing
+	case f.Protocol == ipvs.UDP && f.Idle > udpIdle:
+		return flowIdle
+	}
+	return flowOpen
 }

@@ -3,7 +3,6 @@ package observe
 import (
 	"cmp"
 	"math"
-	"net/netip"
 	"strconv"
 	"sync"
 	"time"
@@ -25,9 +24,10 @@ type collector struct {
 	managers managerDescs
 	usage    usageDescs
 	policy   policyDescs
+	tables   tableDescs
 	// warn limits log messages about scrapes, which anybody may cause.
 	warn rate.Sometimes
-	// turn allows only one scrape at a time to read the kernel's tables. With a million connections, they take some 100 MB.
+	// turn allows only one scrape at a time to read the kernel's tables.
 	turn sync.Mutex
 }
 
@@ -76,7 +76,7 @@ func newCollector(o *Observer, version string) *collector {
 		answerTime:         d("dns_answer_seconds", "Time from a query's arrival to its answer.", "source"),
 		tasks:              d("tasks", "Tasks of this node.", "state"),
 		certificate:        d("certificate_expiry_timestamp_seconds", "When this node's certificate expires."),
-	}}
+	}, tables: newTableDescs()}
 }
 
 // Describe sends nothing, since the set of metrics depends on the node's role.
@@ -92,6 +92,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	c.readable(s, "overlay", c.overlay(s, v))
 	c.readable(s, "balancer", c.balancer(s, v))
 	c.readable(s, "maps", c.maps(s))
+	c.readable(s, "connections", c.tables.collect(s, c.o))
 	c.networks(s, v)
 	c.resolver(s)
 	c.member(s, v)
@@ -209,62 +210,6 @@ func countBackends(s ipvs.Service) (serving, draining int) {
 		}
 	}
 	return serving, draining
-}
-
-// backendFlows is the key by which connections are counted.
-type backendFlows struct {
-	key     ipvs.Key
-	service string
-	backend string
-	state   string
-}
-
-func (c *collector) flows(s sink, v View) error {
-	flows, err := c.o.Balancer.Flows()
-	if err != nil {
-		return err
-	}
-	// The kernel keeps a connection until it needs the room, but the metrics of a backend end with it.
-	type backend struct {
-		key  ipvs.Key
-		addr netip.Addr
-	}
-	current := map[backend]bool{}
-	for _, svc := range v.Desired.IPVS.Services {
-		for _, b := range svc.Backends {
-			current[backend{svc.Key, b.Addr}] = true
-		}
-	}
-	counts := map[backendFlows]int{}
-	for _, f := range flows {
-		if f.Service != "" && current[backend{f.Key, f.Backend.Addr()}] && !v.Desired.IPVS.IsPortForward(f.Key) {
-			counts[backendFlows{f.Key, f.Service, f.Backend.Addr().String(), flowState(f)}]++
-		}
-	}
-	for k, n := range counts {
-		s.gauge(c.descs.flows, float64(n), append(serviceLabels(v, k.key, k.service), k.backend, k.state)...)
-	}
-	return nil
-}
-
-// States of connections.
-const (
-	flowOpen    = "open"
-	flowIdle    = "idle"
-	flowClosing = "closing"
-)
-
-// udpIdle is the time after which a UDP flow without packets counts as idle, as in ipvs/ebpf/bpf/flow.h.
-const udpIdle = 120 * time.Second
-
-func flowState(f ebpf.Flow) string {
-	switch {
-	case f.Closing:
-		return flowClosing
-	case f.Protocol == ipvs.UDP && f.Idle > udpIdle:
-		return flowIdle
-	}
-	return flowOpen
 }
 
 // serviceLabels returns the values of the labels that all service metrics share. The caller may append to the result.

@@ -57,6 +57,8 @@ func TestMetrics(t *testing.T) {
 		`meshd_backend_failures_total{backend="10.0.1.12",kind="reset",network="front",port="",protocol="",service="web",vip="10.0.1.2"} 3`,
 		`meshd_backend_ejected_until_timestamp_seconds{backend="10.0.1.12",network="front",port="",protocol="",service="web",vip="10.0.1.2"} 1012`,
 		`meshd_service_ejections_total{failure="no-answer",network="front",port="",protocol="",service="web",vip="10.0.1.2"} 1`,
+		`meshd_connection_table_entries{part="balancer"} 3`,
+		`meshd_connection_table_refused_total{part="balancer"} 2`,
 		`meshd_backend_flows{backend="10.0.1.12",network="front",port="",protocol="",service="web",state="open",vip="10.0.1.2"} 2`,
 		`meshd_backend_flows{backend="10.0.1.12",network="front",port="",protocol="",service="web",state="closing",vip="10.0.1.2"} 1`,
 		`meshd_dropped_packets_total{part="overlay",reason="isolated"} 2`,

@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/dns"
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/observe/connections"
@@ -40,6 +41,8 @@ type Sources struct {
 	Overlap func(protocol.Network) error
 	// Maps returns how full the kernel maps are that grow with the swarm. It is optional.
 	Maps func() ([]MapFill, error)
+	// Tables returns how full the tables of connections are, by part. It is optional.
+	Tables func() (map[string]conntable.Status, error)
 	// Proxy returns the metrics of the node's HTTP proxy as text, or an error that matches os.ErrNotExist if there is none. It is optional.
 	Proxy func(context.Context) ([]byte, error)
 	// Samples returns the requests that the proxy has seen in the last minute. It is optional.
@@ -99,6 +102,7 @@ type Keeper interface {
 type Balancer interface {
 	Stats() (ebpf.Stats, error)
 	Flows() ([]ebpf.Flow, error)
+	Uses() ([]ebpf.Use, error)
 	// Held returns the state that its kernel maps hold.
 	Held() (ipvs.State, error)
 }

@@ -131,6 +131,8 @@ const (
 	InodesLow          ConditionType = "inodes_low"          // the directory Name
 	DiskFilling        ConditionType = "disk_filling"        // the directory Name
 	MapFilling         ConditionType = "map_filling"         // the map Name, whose capacity is Total
+	TableFilling       ConditionType = "table_filling"       // the table of connections of the part Name, whose limit is Total
+	TableFull          ConditionType = "table_full"          // the same table has refused a connection
 	NetworkBehind      ConditionType = "network_behind"      // the networks in Name
 	RenewalOverdue     ConditionType = "renewal_overdue"     // the node's certificate Expires
 	NodeCloned         ConditionType = "node_cloned"         // a copy of the machine runs at the address Name

@@ -36,7 +36,7 @@ func (p Program) OnEgress() bool { return p == Egress || p == Stack }
 // Datapath is the overlay's part of a node's data path.
 type Datapath struct {
 	Ifaces    Table[uint32, Iface]
-	Endpoints *CachedTable[EndpointKey, Endpoint]
+	Endpoints EndpointTable
 	Subnets   Table[SubnetKey, uint32]
 	Ranges    Table[RangeKey, Endpoint]
 	Peers     Table[Addr, uint32]
@@ -118,9 +118,9 @@ func (d *Datapath) program(p Program) *ebpf.Program {
 
 // Capacities returns the maximum number of entries of the maps that can become full.
 func (d *Datapath) Capacities() map[string]int {
-	out := map[string]int{}
+	out := map[string]int{d.Endpoints.name: d.Endpoints.capacity()}
 	for name, m := range map[string]*ebpf.Map{
-		d.Endpoints.name: d.Endpoints.m, d.Subnets.name: d.Subnets.m, d.Ifaces.name: d.Ifaces.m, d.Peers.name: d.Peers.m,
+		d.Subnets.name: d.Subnets.m, d.Ifaces.name: d.Ifaces.m, d.Peers.name: d.Peers.m,
 	} {
 		out[name] = int(m.MaxEntries())
 	}

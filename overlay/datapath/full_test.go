@@ -13,7 +13,7 @@ import (
 func TestFullTable(t *testing.T) {
 	d, _ := loaded(t)
 	defer d.Close()
-	if got := d.Capacities(); len(got) != 4 || got["endpoints"] != int(d.Endpoints.m.MaxEntries()) || got["subnets"] == 0 {
+	if got := d.Capacities(); len(got) != 4 || got["endpoints"] != 1<<20 || got["subnets"] == 0 {
 		t.Errorf("capacities: %v", got)
 	}
 	trie := Table[SubnetKey, uint32]{"subnets", small(t, d.Subnets.m)}

@@ -27,7 +27,8 @@ func Load(dir string) (*Datapath, error) {
 		return nil, fmt.Errorf("load data path in %s: %w", dir, verifierDetail(err))
 	}
 	d.Ifaces = Table[uint32, Iface]{"ifaces", d.obj.MeshIfaces}
-	d.Endpoints = cached(Table[EndpointKey, Endpoint]{"endpoints", d.obj.MeshEndpoints})
+	d.Endpoints.CachedTable = cached(Table[EndpointKey, Endpoint]{"endpoints", d.obj.MeshEndpoints})
+	d.Endpoints.more = Table[moreEndpointKey, Endpoint]{"endpoints", d.obj.MeshMoreEndpoints}
 	d.Subnets = Table[SubnetKey, uint32]{"subnets", d.obj.MeshSubnets}
 	d.Ranges = Table[RangeKey, Endpoint]{"ranges", d.obj.MeshRanges}
 	d.Peers = Table[Addr, uint32]{"peers", d.obj.MeshPeers}
@@ -58,6 +59,13 @@ func (d *Datapath) loadObjects() error {
 		return err
 	}
 	spec.Maps[HooksName].Pinning = ebpf.PinByName // not in its header, which other programs share
+	// Earlier versions made these larger. They stay so until the next boot, since packets are lost while a new map is filled.
+	for _, name := range []string{overlayMapMeshEndpoints, overlayMapMeshEncrypted, overlayMapMeshSenders} {
+		if m, err := ebpf.LoadPinnedMap(filepath.Join(d.dir, name), nil); err == nil {
+			spec.Maps[name].MaxEntries = max(spec.Maps[name].MaxEntries, m.MaxEntries())
+			_ = m.Close() // only a descriptor
+		}
+	}
 	return spec.LoadAndAssign(&d.obj, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: d.dir}})
 }
 

@@ -31,6 +31,7 @@ const (
 	overlayMapMeshIfaces        = "mesh_ifaces"
 	overlayMapMeshInside        = "mesh_inside"
 	overlayMapMeshKnown         = "mesh_known"
+	overlayMapMeshMoreEndpoints = "mesh_more_endpoints"
 	overlayMapMeshMtu           = "mesh_mtu"
 	overlayMapMeshOnlink        = "mesh_onlink"
 	overlayMapMeshPeers         = "mesh_peers"
@@ -124,34 +125,35 @@ type overlayProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type overlayMapSpecs struct {
-	MeshAnswers    *ebpf.MapSpec `ebpf:"mesh_answers"`
-	MeshArrivals   *ebpf.MapSpec `ebpf:"mesh_arrivals"`
-	MeshBegun      *ebpf.MapSpec `ebpf:"mesh_begun"`
-	MeshCiphers    *ebpf.MapSpec `ebpf:"mesh_ciphers"`
-	MeshConfig     *ebpf.MapSpec `ebpf:"mesh_config"`
-	MeshDelivery   *ebpf.MapSpec `ebpf:"mesh_delivery"`
-	MeshDepartures *ebpf.MapSpec `ebpf:"mesh_departures"`
-	MeshDirect     *ebpf.MapSpec `ebpf:"mesh_direct"`
-	MeshDropped    *ebpf.MapSpec `ebpf:"mesh_dropped"`
-	MeshEncrypted  *ebpf.MapSpec `ebpf:"mesh_encrypted"`
-	MeshEndpoints  *ebpf.MapSpec `ebpf:"mesh_endpoints"`
-	MeshHooks      *ebpf.MapSpec `ebpf:"mesh_hooks"`
-	MeshIfaces     *ebpf.MapSpec `ebpf:"mesh_ifaces"`
-	MeshInside     *ebpf.MapSpec `ebpf:"mesh_inside"`
-	MeshKnown      *ebpf.MapSpec `ebpf:"mesh_known"`
-	MeshMtu        *ebpf.MapSpec `ebpf:"mesh_mtu"`
-	MeshOnlink     *ebpf.MapSpec `ebpf:"mesh_onlink"`
-	MeshPeers      *ebpf.MapSpec `ebpf:"mesh_peers"`
-	MeshQueries    *ebpf.MapSpec `ebpf:"mesh_queries"`
-	MeshRanges     *ebpf.MapSpec `ebpf:"mesh_ranges"`
-	MeshRequired   *ebpf.MapSpec `ebpf:"mesh_required"`
-	MeshSelf       *ebpf.MapSpec `ebpf:"mesh_self"`
-	MeshSenders    *ebpf.MapSpec `ebpf:"mesh_senders"`
-	MeshSource     *ebpf.MapSpec `ebpf:"mesh_source"`
-	MeshStages     *ebpf.MapSpec `ebpf:"mesh_stages"`
-	MeshSubnets    *ebpf.MapSpec `ebpf:"mesh_subnets"`
-	MeshSwitches   *ebpf.MapSpec `ebpf:"mesh_switches"`
-	MeshWays       *ebpf.MapSpec `ebpf:"mesh_ways"`
+	MeshAnswers       *ebpf.MapSpec `ebpf:"mesh_answers"`
+	MeshArrivals      *ebpf.MapSpec `ebpf:"mesh_arrivals"`
+	MeshBegun         *ebpf.MapSpec `ebpf:"mesh_begun"`
+	MeshCiphers       *ebpf.MapSpec `ebpf:"mesh_ciphers"`
+	MeshConfig        *ebpf.MapSpec `ebpf:"mesh_config"`
+	MeshDelivery      *ebpf.MapSpec `ebpf:"mesh_delivery"`
+	MeshDepartures    *ebpf.MapSpec `ebpf:"mesh_departures"`
+	MeshDirect        *ebpf.MapSpec `ebpf:"mesh_direct"`
+	MeshDropped       *ebpf.MapSpec `ebpf:"mesh_dropped"`
+	MeshEncrypted     *ebpf.MapSpec `ebpf:"mesh_encrypted"`
+	MeshEndpoints     *ebpf.MapSpec `ebpf:"mesh_endpoints"`
+	MeshHooks         *ebpf.MapSpec `ebpf:"mesh_hooks"`
+	MeshIfaces        *ebpf.MapSpec `ebpf:"mesh_ifaces"`
+	MeshInside        *ebpf.MapSpec `ebpf:"mesh_inside"`
+	MeshKnown         *ebpf.MapSpec `ebpf:"mesh_known"`
+	MeshMoreEndpoints *ebpf.MapSpec `ebpf:"mesh_more_endpoints"`
+	MeshMtu           *ebpf.MapSpec `ebpf:"mesh_mtu"`
+	MeshOnlink        *ebpf.MapSpec `ebpf:"mesh_onlink"`
+	MeshPeers         *ebpf.MapSpec `ebpf:"mesh_peers"`
+	MeshQueries       *ebpf.MapSpec `ebpf:"mesh_queries"`
+	MeshRanges        *ebpf.MapSpec `ebpf:"mesh_ranges"`
+	MeshRequired      *ebpf.MapSpec `ebpf:"mesh_required"`
+	MeshSelf          *ebpf.MapSpec `ebpf:"mesh_self"`
+	MeshSenders       *ebpf.MapSpec `ebpf:"mesh_senders"`
+	MeshSource        *ebpf.MapSpec `ebpf:"mesh_source"`
+	MeshStages        *ebpf.MapSpec `ebpf:"mesh_stages"`
+	MeshSubnets       *ebpf.MapSpec `ebpf:"mesh_subnets"`
+	MeshSwitches      *ebpf.MapSpec `ebpf:"mesh_switches"`
+	MeshWays          *ebpf.MapSpec `ebpf:"mesh_ways"`
 }
 
 // overlayVariableSpecs contains global variables before they are loaded into the kernel.
@@ -180,34 +182,35 @@ func (o *overlayObjects) Close() error {
 //
 // It can be passed to loadOverlayObjects or ebpf.CollectionSpec.LoadAndAssign.
 type overlayMaps struct {
-	MeshAnswers    *ebpf.Map `ebpf:"mesh_answers"`
-	MeshArrivals   *ebpf.Map `ebpf:"mesh_arrivals"`
-	MeshBegun      *ebpf.Map `ebpf:"mesh_begun"`
-	MeshCiphers    *ebpf.Map `ebpf:"mesh_ciphers"`
-	MeshConfig     *ebpf.Map `ebpf:"mesh_config"`
-	MeshDelivery   *ebpf.Map `ebpf:"mesh_delivery"`
-	MeshDepartures *ebpf.Map `ebpf:"mesh_departures"`
-	MeshDirect     *ebpf.Map `ebpf:"mesh_direct"`
-	MeshDropped    *ebpf.Map `ebpf:"mesh_dropped"`
-	MeshEncrypted  *ebpf.Map `ebpf:"mesh_encrypted"`
-	MeshEndpoints  *ebpf.Map `ebpf:"mesh_endpoints"`
-	MeshHooks      *ebpf.Map `ebpf:"mesh_hooks"`
-	MeshIfaces     *ebpf.Map `ebpf:"mesh_ifaces"`
-	MeshInside     *ebpf.Map `ebpf:"mesh_inside"`
-	MeshKnown      *ebpf.Map `ebpf:"mesh_known"`
-	MeshMtu        *ebpf.Map `ebpf:"mesh_mtu"`
-	MeshOnlink     *ebpf.Map `ebpf:"mesh_onlink"`
-	MeshPeers      *ebpf.Map `ebpf:"mesh_peers"`
-	MeshQueries    *ebpf.Map `ebpf:"mesh_queries"`
-	MeshRanges     *ebpf.Map `ebpf:"mesh_ranges"`
-	MeshRequired   *ebpf.Map `ebpf:"mesh_required"`
-	MeshSelf       *ebpf.Map `ebpf:"mesh_self"`
-	MeshSenders    *ebpf.Map `ebpf:"mesh_senders"`
-	MeshSource     *ebpf.Map `ebpf:"mesh_source"`
-	MeshStages     *ebpf.Map `ebpf:"mesh_stages"`
-	MeshSubnets    *ebpf.Map `ebpf:"mesh_subnets"`
-	MeshSwitches   *ebpf.Map `ebpf:"mesh_switches"`
-	MeshWays       *ebpf.Map `ebpf:"mesh_ways"`
+	MeshAnswers       *ebpf.Map `ebpf:"mesh_answers"`
+	MeshArrivals      *ebpf.Map `ebpf:"mesh_arrivals"`
+	MeshBegun         *ebpf.Map `ebpf:"mesh_begun"`
+	MeshCiphers       *ebpf.Map `ebpf:"mesh_ciphers"`
+	MeshConfig        *ebpf.Map `ebpf:"mesh_config"`
+	MeshDelivery      *ebpf.Map `ebpf:"mesh_delivery"`
+	MeshDepartures    *ebpf.Map `ebpf:"mesh_departures"`
+	MeshDirect        *ebpf.Map `ebpf:"mesh_direct"`
+	MeshDropped       *ebpf.Map `ebpf:"mesh_dropped"`
+	MeshEncrypted     *ebpf.Map `ebpf:"mesh_encrypted"`
+	MeshEndpoints     *ebpf.Map `ebpf:"mesh_endpoints"`
+	MeshHooks         *ebpf.Map `ebpf:"mesh_hooks"`
+	MeshIfaces        *ebpf.Map `ebpf:"mesh_ifaces"`
+	MeshInside        *ebpf.Map `ebpf:"mesh_inside"`
+	MeshKnown         *ebpf.Map `ebpf:"mesh_known"`
+	MeshMoreEndpoints *ebpf.Map `ebpf:"mesh_more_endpoints"`
+	MeshMtu           *ebpf.Map `ebpf:"mesh_mtu"`
+	MeshOnlink        *ebpf.Map `ebpf:"mesh_onlink"`
+	MeshPeers         *ebpf.Map `ebpf:"mesh_peers"`
+	MeshQueries       *ebpf.Map `ebpf:"mesh_queries"`
+	MeshRanges        *ebpf.Map `ebpf:"mesh_ranges"`
+	MeshRequired      *ebpf.Map `ebpf:"mesh_required"`
+	MeshSelf          *ebpf.Map `ebpf:"mesh_self"`
+	MeshSenders       *ebpf.Map `ebpf:"mesh_senders"`
+	MeshSource        *ebpf.Map `ebpf:"mesh_source"`
+	MeshStages        *ebpf.Map `ebpf:"mesh_stages"`
+	MeshSubnets       *ebpf.Map `ebpf:"mesh_subnets"`
+	MeshSwitches      *ebpf.Map `ebpf:"mesh_switches"`
+	MeshWays          *ebpf.Map `ebpf:"mesh_ways"`
 }
 
 func (m *overlayMaps) Close() error {
@@ -227,6 +230,7 @@ func (m *overlayMaps) Close() error {
 		m.MeshIfaces,
 		m.MeshInside,
 		m.MeshKnown,
+		m.MeshMoreEndpoints,
 		m.MeshMtu,
 		m.MeshOnlink,
 		m.MeshPeers,

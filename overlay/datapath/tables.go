@@ -241,41 +241,48 @@ const (
 	batch      = 4096
 )
 
-// All reads the whole table. It reads thousands of entries per call if the kernel supports that (hash tables
-// from Linux 5.6, tries from 5.15).
+// All reads the whole table.
 func (t Table[K, V]) All() (map[K]V, error) {
-	var (
-		all    = map[K]V{}
-		cursor ebpf.MapBatchCursor
-	)
+	all := map[K]V{}
+	if err := t.Each(func(k K, v V) { all[k] = v }); err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// Each visits all entries. It reads thousands of them per call if the kernel supports that (hash tables
+// from Linux 5.6, tries from 5.15).
+func (t Table[K, V]) Each(visit func(K, V)) error {
+	var cursor ebpf.MapBatchCursor
+	var keys []K
+	var values []V
 	for size := firstBatch; ; size = min(8*size, batch) {
 		size = min(size, int(t.m.MaxEntries()))
-		keys, values := make([]K, size), make([]V, size)
+		if size != len(keys) {
+			keys, values = make([]K, size), make([]V, size)
+		}
 		n, err := t.m.BatchLookup(&cursor, keys, values, nil)
 		if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-			return t.each()
+			return t.oneByOne(visit)
 		}
 		for i := range n {
-			all[keys[i]] = values[i]
+			visit(keys[i], values[i])
 		}
 		if err != nil {
-			return all, nil
+			return nil
 		}
 	}
 }
 
-func (t Table[K, V]) each() (map[K]V, error) {
-	var (
-		k   K
-		v   V
-		all = map[K]V{}
-		it  = t.m.Iterate()
-	)
+func (t Table[K, V]) oneByOne(visit func(K, V)) error {
+	var k K
+	var v V
+	it := t.m.Iterate()
 	for it.Next(&k, &v) {
-		all[k] = v
+		visit(k, v)
 	}
 	if err := it.Err(); err != nil {
-		return nil, fmt.Errorf("%s: read: %w", t.name, err)
+		return fmt.Errorf("%s: read: %w", t.name, err)
 	}
-	return all, nil
+	return nil
 }

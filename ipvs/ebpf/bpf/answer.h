@@ -92,8 +92,8 @@ static __always_inline void to_node(struct __sk_buff *skb, __u32 vni, enum mesh_
 	skb->cb[4] = node->w[3];
 }
 
-/* restored rewrites an answer by s->flow. Verified by itself, see choose. */
-__noinline int restored(struct __sk_buff *skb)
+/* translate rewrites the packet by s->flow. Verified by itself, see choose. */
+__noinline int translate(struct __sk_buff *skb)
 {
 	struct scratch *s = get_scratch();
 
@@ -101,17 +101,22 @@ __noinline int restored(struct __sk_buff *skb)
 }
 
 /*
- * to_return answers the client directly, from the address of the entry node. Only the SYN|ACK takes the way through that
- * node, which can then tell clients from forged sources: see assure.
+ * to_return answers the client directly, from the address of the entry node. That node must see how the connection ends. So after a
+ * FIN of the backend or any reset, the answers take the way through it.
+ *
+ * The SYN|ACK does not come here. It reaches the entry node unchanged, which can then tell clients from forged sources, and knows
+ * that it will see the end (FLOW_WATCHED).
  */
 static __always_inline int to_return(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_stage hook)
 {
+	int ends = f->tracking.sent[NEAR] & SENT_FIN || is_reset(&f->tracking) || f->tracking.sent[FAR] & SENT_DOUBTFUL_RESET;
+
 	s->flow = *f;
 	s->flow.src = f->entry;
 	s->flow.sport = f->backend_port;
-	if (restored(skb))
+	if (translate(skb))
 		return drop(DROP_REWRITE);
-	to_node(skb, s->key.vni, accepts(&s->p) ? MESH_TO_NODE : MESH_RETURN, &s->flow.entry);
+	to_node(skb, s->key.vni, ends ? MESH_TO_NODE : MESH_RETURN, &s->flow.entry);
 	return forward(skb, hook);
 }
 
@@ -127,7 +132,7 @@ static __always_inline int passed_on(struct __sk_buff *skb, struct scratch *s, _
 	f = bpf_map_lookup_elem(&flows, &s->key);
 	if (!f || !(f->flags & FLOW_RETURN))
 		return 0;
-	touch(s, f, REVERSE, BACKEND);
+	touch(s, f, BACKEND);
 	key_of(&s->out, &s->p, vni, REVERSE);
 	*verdict = to_client(skb, s, f, hook);
 	return 1;
@@ -164,8 +169,8 @@ static __always_inline int answered(struct __sk_buff *skb, struct scratch *s, __
 	if (!is_zero(&f->entry)) {
 		if (hook != MESH_BALANCE_CONTAINER)
 			return 0;
-		touch(s, f, ENTERED, BACKEND); /* the other entry is on the entry node */
-		*verdict = f->flags & FLOW_RETURN ? to_return(skb, s, f, hook) : to_entry(skb, s, f, hook);
+		touch(s, f, BACKEND);
+		*verdict = f->flags & FLOW_RETURN && !accepts(&s->p) ? to_return(skb, s, f, hook) : to_entry(skb, s, f, hook);
 		return 1;
 	}
 	if (is_held(f) && s->p.tcp_flags & TCP_RST && s->p.window != PROHIBITED_WINDOW) {
@@ -173,7 +178,7 @@ static __always_inline int answered(struct __sk_buff *skb, struct scratch *s, __
 		return 1;
 	}
 	answers_on(s, f);
-	touch(s, f, FORWARD, BACKEND);
+	touch(s, f, BACKEND);
 	if (rewrite(skb, &s->p, f))
 		*verdict = drop(DROP_REWRITE);
 	else if (f->flags & FLOW_INGRESS)

@@ -95,8 +95,8 @@ int balance_tunnel(struct __sk_buff *skb)
 	if (vni == n->mesh_vni) {
 		enum entry entry = note_entry(skb, s, vni);
 
-		if (entry == ENTRY_FAILED)
-			return drop(DROP_REWRITE);
+		if (entry == ENTRY_DROPPED)
+			return TC_ACT_SHOT;
 		if (entry == ENTRY_CLOSED)
 			return not_published(skb, n, vni);
 	}

@@ -139,14 +139,25 @@ static __always_inline int by_affinity(void *map, const struct service *s, const
 	return 0;
 }
 
-static __always_inline void store_affinity(const struct client_id *who, const struct backend_key *b, int outside)
+/* store_affinity returns non-zero if there is no room. */
+static __always_inline int store_affinity(const struct client_id *who, const struct backend_key *b, int outside)
 {
 	struct affinity a = { .addr = b->addr, .port = b->port, .seen = now() };
 
 	if (outside)
-		bpf_map_update_elem(&unproven, &who->id, &a, BPF_ANY);
-	else
-		bpf_map_update_elem(&affinities, &who->id, &a, BPF_ANY);
+		return bpf_map_update_elem(&unproven, &who->id, &a, BPF_ANY);
+	return bpf_map_update_elem(&affinities, &who->id, &a, BPF_ANY);
+}
+
+/* by_address chooses the backend for a client whose affinity cannot be stored. It stays the same while the backends do. */
+static __always_inline void by_address(const struct service *s, const struct client_id *who, struct backend_key *b)
+{
+	struct slot *slot = slot_at(s->id, s->generation, hash_of(0, &who->id.client) % s->count);
+
+	if (!slot)
+		return;
+	b->addr = slot->addr;
+	b->port = slot->port;
 }
 
 /* recall chooses a backend by affinity, and sets who->id.service for store_affinity. It returns non-zero if there is none. */
@@ -192,8 +203,8 @@ static __always_inline int pick(const struct service_key *key, struct client_id 
 			continue;
 		b->addr = slot->addr;
 		b->port = slot->port;
-		if (service->affinity)
-			store_affinity(who, b, outside);
+		if (service->affinity && store_affinity(who, b, outside))
+			by_address(service, who, b);
 		return 0;
 	}
 	return -1;

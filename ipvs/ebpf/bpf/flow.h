@@ -8,11 +8,11 @@
 
 #include "choose.h"
 #include "packet.h"
+#include "../../../overlay/datapath/bpf/stage/tcp.h"
 
-#define IDLE_SECONDS 120 /* after this time without a packet, the ports of a UDP flow are free (RFC 4787 REQ-5) */
 #define PAUSE_SECONDS 5  /* after this time without a packet, a UDP flow leaves a draining backend */
 #define TIME_WAIT_SECONDS 60 /* Linux: TCP_TIMEWAIT_LEN */
-#define PORT_TRIES 8
+#define PORT_TRIES 32
 #define PORT_LOWEST 1024
 
 /* Data that does not fit on the stack. Programs on ingress do not interrupt each other. */
@@ -23,6 +23,13 @@ struct scratch {
 	struct flow flow;
 	struct flow back;
 	struct entered_key entered;
+	struct flow_key front;   /* see front_of */
+	struct flow evicted;     /* see evict */
+	struct entered_key left; /* ... */
+	struct queued newest, oldest;
+	struct use_key use;
+	struct use unused;         /* always zero */
+	struct backend_key loaded; /* see count_load */
 	struct service_key service; /* what choose looks for */
 	struct client_id who;       /* ... for this client */
 	struct backend_key chosen;  /* ... and finds */
@@ -30,13 +37,14 @@ struct scratch {
 	struct mesh_addr client;   /* ... and whose connection it was */
 	struct clients nobody; /* always zero */
 	struct affinity_key proven;
+	struct affinity affinity;
 	struct client_key holder; /* whose share a connection or fragment counts for, see holder_of */
 	struct flow_key out; /* what leaves for a client, see outwards */
 	__u32 quoted_header; /* of an ICMP error: the length of the quoted IP headers */
 	__u32 ifindex;  /* where the packet came in; of an answer: its client */
 	__u32 layer3;   /* it came in on a device without an Ethernet header */
 	__u32 admitted; /* it has passed the host's packet filter */
-	__u32 hand;     /* the next place in the ring of table.h */
+	__u32 now;      /* see touch */
 	__u32 retried;  /* see retried */
 	__u32 holds;    /* the number of SYNs for user space */
 	__u32 holds_at; /* ... in this second */
@@ -90,6 +98,18 @@ static __always_inline void answer_of(struct flow_key *k, const struct flow *f, 
 	k->vni = from->vni;
 }
 
+/* has_ended reports whether the TCP connection of a REVERSE entry is closed. Earlier versions have only set the flag. */
+static __always_inline int has_ended(const struct flow *f)
+{
+	return f->flags & FLOW_RESET || is_closed(&f->tracking);
+}
+
+/* is_blind reports whether this node will miss the backend's FIN, which nodes of earlier versions return directly. */
+static __always_inline int is_blind(const struct flow *f)
+{
+	return f->service && (f->flags & (FLOW_RETURN | FLOW_WATCHED)) == FLOW_RETURN;
+}
+
 /*
  * ports_free reports whether another connection may use the ports of a flow. A closed TCP connection keeps them
  * while the backend may be in TIME-WAIT. The backend then ignores a SYN from the same ports
@@ -98,11 +118,11 @@ static __always_inline void answer_of(struct flow_key *k, const struct flow *f, 
  */
 static __always_inline int ports_free(const struct flow *f, __u8 proto)
 {
-	__u32 idle = now() - f->seen;
+	__s32 idle = now() - f->seen;
 
 	if (proto == IPPROTO_UDP)
 		return f->flags & FLOW_CLOSING || idle > IDLE_SECONDS;
-	return f->flags & FLOW_RESET || (f->flags & FLOW_CLOSING && idle > TIME_WAIT_SECONDS);
+	return f->flags & FLOW_RESET || (has_ended(f) && idle > TIME_WAIT_SECONDS);
 }
 
 /* The port of a closed connection, to be used if no port is free. The backend may still be in TIME-WAIT. */
@@ -114,7 +134,7 @@ struct ended {
 /* longest_ended keeps in best the connection that was closed first. Live connections are not considered. */
 static __always_inline void longest_ended(struct ended *best, const struct flow *f, __be16 port)
 {
-	if (!(f->flags & FLOW_CLOSING) || (best->port && best->seen <= f->seen))
+	if (!has_ended(f) || (best->port && best->seen <= f->seen))
 		return;
 	best->port = port;
 	best->seen = f->seen;
@@ -143,24 +163,21 @@ static __always_inline void back_of(struct scratch *s)
 
 static __always_inline int is_back_of(const struct flow *have, const struct scratch *s)
 {
-	return is_zero(&have->entry) && same_addr(&have->src, &s->back.src) && same_addr(&have->dst, &s->back.dst) &&
+	return same_addr(&have->entry, &s->back.entry) && same_addr(&have->src, &s->back.src) && same_addr(&have->dst, &s->back.dst) &&
 	       have->sport == s->back.sport && have->dport == s->back.dport;
 }
 
-/* count_load changes the number of TCP connections of a backend. */
-static __always_inline void count_load(__u32 service, const struct mesh_addr *addr, __be16 port, __s32 by)
+/* count_load changes the number of TCP connections of the backend of a FORWARD entry. */
+static __always_inline void count_load(struct scratch *s, const struct flow *f, __s32 by)
 {
-	__s32 *n = service ? load_of(service, addr, port) : NULL;
+	__s32 *n;
 
+	s->loaded.service = f->service;
+	s->loaded.addr = f->dst;
+	s->loaded.port = f->backend_port;
+	n = bpf_map_lookup_elem(&loads, &s->loaded);
 	if (n)
 		__sync_fetch_and_add(n, by);
-}
-
-/* forget removes a FORWARD flow that will be replaced from the number of connections. */
-static __always_inline void forget(const struct scratch *s, const struct flow *f)
-{
-	if (s->p.proto == IPPROTO_TCP && !(f->flags & FLOW_CLOSING))
-		count_load(f->service, &f->dst, f->backend_port, -1);
 }
 
 #endif

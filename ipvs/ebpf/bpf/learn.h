@@ -32,14 +32,30 @@ static __always_inline void learn(struct __sk_buff *skb, const struct packet *p,
 	bpf_map_delete_elem(&strangers, &socket);
 }
 
-/* socket_translated reports whether the packet starts a connection that was translated at its socket. If so, it sets the backend in s->flow. */
-static __always_inline int socket_translated(struct __sk_buff *skb, struct scratch *s, __u32 vni)
+/* asked_by_sender returns what the socket of a packet has asked for, or NULL if it was not translated. */
+static __always_inline struct socket_peer *asked_by_sender(struct __sk_buff *skb, const struct packet *p)
 {
-	struct socket_key k = {
-		.socket = bpf_get_socket_cookie(skb), .addr = s->p.dst, .port = s->p.dport, .proto = s->p.proto, .direction = REVERSE,
-	};
-	struct socket_peer *asked = bpf_map_lookup_elem(&sockets, &k);
+	struct socket_key k = { .addr = p->dst, .port = p->dport, .proto = p->proto, .direction = REVERSE };
+	struct bpf_sock *sk = skb->sk;
+	struct dialled *d;
 
+	sk = sk ? bpf_sk_fullsock(sk) : NULL;
+	d = sk ? bpf_sk_storage_get(&dialled, sk, NULL, 0) : NULL;
+	if (d)
+		return same_addr(&d->backend, &p->dst) && d->port == p->dport ? &d->asked : NULL;
+	k.socket = bpf_get_socket_cookie(skb);
+	return bpf_map_lookup_elem(&sockets, &k);
+}
+
+/* socket_translated reports whether the packet starts a connection that was translated at its socket. If so, it sets the backend in s->flow. */
+__noinline int socket_translated(struct __sk_buff *skb, __u32 vni)
+{
+	struct scratch *s = get_scratch();
+	struct socket_peer *asked;
+
+	if (!s)
+		return 0;
+	asked = asked_by_sender(skb, &s->p);
 	if (!asked || asked->vni != vni)
 		return 0;
 	s->flow.service = asked->service;

@@ -35,7 +35,7 @@ struct led_key {
 /* The loopback address that a process connected to, by socket. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, 16384);
+	__uint(max_entries, 4096);
 	__type(key, struct led_key);
 	__type(value, struct mesh_addr);
 	PINNED;

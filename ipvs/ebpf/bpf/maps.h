@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0 */
-/* The maps of the load balancer. They are pinned by name in a directory for their layout (layoutVersion in ../directory.go). */
+/*
+ * The maps of the load balancer. They are pinned by name in a directory for their layout (layoutVersion in ../directory.go).
+ * The loader changes many of their sizes (../sizes.go).
+ */
 #ifndef MESH_IPVS_MAPS_H
 #define MESH_IPVS_MAPS_H
 
@@ -64,8 +67,9 @@ struct {
 } groups SEC(".maps");
 
 struct {
-	__uint(type, BPF_MAP_TYPE_LRU_HASH);
+	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 65536);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct affinity_key);
 	__type(value, struct affinity);
 	PINNED;
@@ -73,8 +77,9 @@ struct {
 
 /* As affinities, of clients outside that may have forged their address: they cannot displace others. */
 struct {
-	__uint(type, BPF_MAP_TYPE_LRU_HASH);
+	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 65536);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct affinity_key);
 	__type(value, struct affinity);
 	PINNED;
@@ -121,8 +126,9 @@ struct {
 } targets SEC(".maps");
 
 struct {
-	__uint(type, BPF_MAP_TYPE_LRU_HASH);
+	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 131072);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct flow_key);
 	__type(value, struct flow);
 	PINNED;
@@ -130,8 +136,9 @@ struct {
 
 /* Source ports that were changed because a client reached the same backend through two nodes from the same port. */
 struct {
-	__uint(type, BPF_MAP_TYPE_LRU_HASH);
+	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 8192);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct entered_key);
 	__type(value, __be16);
 	PINNED;
@@ -149,7 +156,7 @@ struct {
 /* Containers by the cookie of their network namespace. Cookies are never reused. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, 16384);
+	__uint(max_entries, 2048);
 	__type(key, __u64);
 	__type(value, struct client_key);
 	PINNED;
@@ -158,26 +165,34 @@ struct {
 /* Network namespaces that are not known yet, by the cookies of their sockets. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, 8192);
+	__uint(max_entries, 1024);
 	__type(key, __u64);
 	__type(value, __u64);
 	PINNED;
 } strangers SEC(".maps");
 
-#define SOCKETS 32768 /* see socket.h */
-
+/* The translation of a TCP socket. All layouts share this map, since it cannot be copied: another value needs another name. */
 struct {
-	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, SOCKETS);
+	__uint(type, BPF_MAP_TYPE_SK_STORAGE);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, int);
+	__type(value, struct dialled);
+} dialled SEC(".maps");
+
+/* The translations of UDP sockets, and of TCP sockets that have connected under an earlier version. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 32768);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct socket_key);
 	__type(value, struct socket_peer);
 	PINNED;
 } sockets SEC(".maps");
 
-/* These two maps are LRU maps because those are preallocated: allocating per-CPU memory for a packet can fail. */
 struct {
-	__uint(type, BPF_MAP_TYPE_LRU_PERCPU_HASH);
-	__uint(max_entries, 16384);
+	__uint(type, BPF_MAP_TYPE_PERCPU_HASH);
+	__uint(max_entries, 1 << 20);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct backend_key);
 	__type(value, struct counters);
 	PINNED;
@@ -185,8 +200,9 @@ struct {
 
 /* Refused and dropped packets of a service, by enum drop_reason. */
 struct {
-	__uint(type, BPF_MAP_TYPE_LRU_PERCPU_HASH);
+	__uint(type, BPF_MAP_TYPE_PERCPU_HASH);
 	__uint(max_entries, 4096);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct refusal_key);
 	__type(value, __u64);
 	PINNED;
@@ -203,7 +219,7 @@ struct {
 
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, 16384);
+	__uint(max_entries, 2048);
 	__type(key, struct worker_key);
 	__type(value, struct worker);
 	PINNED;

@@ -7,7 +7,7 @@
 #ifndef MESH_IPVS_OUTLIERS_H
 #define MESH_IPVS_OUTLIERS_H
 
-#include "flow.h"
+#include "entries.h"
 #include "refuse.h"
 
 #define REPORT_BYTES (1 << 16)
@@ -37,29 +37,37 @@ static __always_inline void refused(__u32 service, enum drop_reason reason)
  * count_begin counts the first packet of the connection s->flow. It creates the entry, so that backends
  * without connections from this node need none.
  */
-static __always_inline void count_begin(const struct scratch *s)
+__noinline int count_begin(void)
 {
-	struct backend_key who = { .service = s->flow.service, .addr = s->flow.dst, .port = s->flow.backend_port };
-	struct counters *c = bpf_map_lookup_elem(&counters, &who);
+	struct scratch *s = get_scratch();
+	struct backend_key who = {};
+	struct counters *c;
 
+	if (!s)
+		return 0;
+	who.service = s->flow.service;
+	who.addr = s->flow.dst;
+	who.port = s->flow.backend_port;
+	c = bpf_map_lookup_elem(&counters, &who);
 	if (!c) {
 		struct counters none = {};
 
 		bpf_map_update_elem(&counters, &who, &none, BPF_NOEXIST);
 		c = bpf_map_lookup_elem(&counters, &who);
 		if (!c)
-			return;
+			return 0;
 	}
 	c->connections++;
 	c->packets++;
 	c->bytes += s->p.length;
+	return 0;
 }
 
 #define DOUBT_SECONDS 30 /* for this time after a success, a backend is assumed to work */
 
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, 16384);
+	__uint(max_entries, 2048);
 	__type(key, struct clients_key);
 	__type(value, struct clients);
 } judged SEC(".maps");
@@ -193,8 +201,7 @@ static __always_inline void mark(struct scratch *s, struct flow *f, __u16 set, _
 	struct flow *g;
 
 	f->flags = (f->flags | set) & ~clear;
-	answer_of(&s->other, f, &s->key, FORWARD);
-	g = bpf_map_lookup_elem(&flows, &s->other);
+	g = front_of(s, &s->key, f);
 	if (g)
 		g->flags = (g->flags | set) & ~clear;
 }

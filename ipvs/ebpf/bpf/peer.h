@@ -28,7 +28,6 @@ static __always_inline void entry_of(struct __sk_buff *skb, struct scratch *s)
 	s->back.dport = s->p.sport;
 	s->back.entry = entry;
 	s->back.flags = FLOW_INGRESS;
-	s->back.seen = now();
 	note_port(skb, s);
 }
 
@@ -37,7 +36,7 @@ static __always_inline int is_entry_of(const struct flow *have, const struct scr
 	return same_addr(&have->entry, &s->back.entry) && have->dport == s->back.dport;
 }
 
-/* known_port returns the source port that another_port chose for this packet's connection, or NULL. */
+/* known_port returns the source port that arrive chose for this packet's connection, or NULL. */
 static __always_inline __be16 *known_port(struct scratch *s)
 {
 	__builtin_memset(&s->entered, 0, sizeof(s->entered));
@@ -46,52 +45,55 @@ static __always_inline __be16 *known_port(struct scratch *s)
 	return bpf_map_lookup_elem(&entered, &s->entered);
 }
 
-/* follow updates the entry of a known connection. */
-static __always_inline void follow(struct scratch *s, struct flow *have)
+enum entry {
+	ENTRY_NOTED = 0,
+	ENTRY_DROPPED = 1,
+	ENTRY_CLOSED = 2, /* the packet belongs to no connection to a published port */
+};
+
+static __always_inline enum entry not_noted(enum drop_reason reason)
 {
-	if (have->flags & FLOW_CLOSING && opens(&s->p))
-		have->flags &= ~(FLOW_CLOSING | FLOW_RESET | FLOW_SHARED);
-	if ((have->flags ^ s->back.flags) & FLOW_RETURN || have->backend_port != s->back.backend_port) {
-		have->flags = (have->flags & ~FLOW_RETURN) | (s->back.flags & FLOW_RETURN);
-		have->backend_port = s->back.backend_port;
-	}
-	touch(s, have, ENTERED, CLIENT);
+	drop(reason);
+	return ENTRY_DROPPED;
+}
+
+/* with_port gives the packet the source port with which the backend knows its connection. */
+static __always_inline enum entry with_port(struct __sk_buff *skb, const struct scratch *s, __be16 port)
+{
+	return set_port(skb, &s->p, s->p.l4, s->p.sport, port) ? not_noted(DROP_REWRITE) : ENTRY_NOTED;
 }
 
 /*
- * another_port changes the source port of a connection. The client is, or was a moment ago, connected to the
- * same backend through another node, from the same port.
+ * arrive creates the entry of a new connection, if possible as s->key. It changes the source port if the client is, or was a moment
+ * ago, connected to the same backend through another node, from the same port.
  */
-static __always_inline int another_port(struct __sk_buff *skb, struct scratch *s, __be16 *known)
+static __always_inline enum entry arrive(struct __sk_buff *skb, struct scratch *s)
 {
-	__be16 port = known ? *known : 0;
-	struct ended ended = {};
+	int err;
 
-	for (int i = 0; i < PORT_TRIES; i++) {
-		struct flow *taken;
-
-		if (!port)
-			port = random_port();
-		s->key.dport = port;
-		taken = bpf_map_lookup_elem(&flows, &s->key);
-		if (taken && is_entry_of(taken, s)) {
-			follow(s, taken);
-			return set_port(skb, &s->p, s->p.l4, s->p.sport, port);
-		}
-		if (!taken || ports_free(taken, s->p.proto))
-			break;
-		longest_ended(&ended, taken, port);
-		port = 0;
+	s->other = s->key;
+	s->back.seen = now();
+	if (find_port())
+		return not_noted(DROP_NO_ENTRY);
+	err = add_back(&s->other);
+	if (!err && s->other.dport != s->p.sport) {
+		err = add_entry(&entered, &s->entered, &s->other.dport, BPF_ANY);
+		if (err)
+			evict(&s->other);
 	}
-	if (!port)
-		port = ended.port;
-	if (!port)
-		return -1;
-	s->key.dport = port;
-	s->back.flags |= make_room(1, 1);
-	bpf_map_update_elem(&flows, &s->key, &s->back, BPF_ANY);
-	bpf_map_update_elem(&entered, &s->entered, &port, BPF_ANY);
-	return set_port(skb, &s->p, s->p.l4, s->p.sport, port);
+	if (err)
+		return not_noted(err == -E2BIG ? DROP_TABLE_FULL : DROP_NO_ENTRY);
+	return with_port(skb, s, s->other.dport);
+}
+
+/* follow updates the entry s->key of a known connection. */
+static __always_inline enum entry follow(struct __sk_buff *skb, struct scratch *s, struct flow *have)
+{
+	if (is_entry_of(have, s) && ((have->flags ^ s->back.flags) & FLOW_RETURN || have->backend_port != s->back.backend_port)) {
+		have->flags = (have->flags & ~FLOW_RETURN) | (s->back.flags & FLOW_RETURN);
+		have->backend_port = s->back.backend_port;
+	}
+	return touch(s, have, CLIENT) ? not_noted(DROP_TABLE_FULL) : with_port(skb, s, s->key.dport);
 }
 
 /* is_target reports whether published ports lead to the packet's destination. The desired state has all such ports of this node's containers. */
@@ -102,24 +104,22 @@ static __always_inline int is_target(const struct packet *p)
 	return bpf_map_lookup_elem(&targets, &k) != NULL;
 }
 
-/* is_shared reports whether the packet continues a connection that has entered at another node. The backend sees it with this source port. */
-static __always_inline int is_shared(struct scratch *s, __be16 port)
+/* continues reports whether the packet belongs to the connection of an entry. A shared one may have entered at another node. */
+static __always_inline int continues(const struct scratch *s, const struct flow *f)
+{
+	if (is_entry_of(f, s))
+		return !opens(&s->p) || !(f->flags & FLOW_CLOSING);
+	return !opens(&s->p) && f->flags & FLOW_SHARED && (s->p.proto == IPPROTO_TCP || now() < bpf_ntohl(f->awaited));
+}
+
+static __always_inline int own_port_is_free(struct scratch *s)
 {
 	struct flow *f;
 
-	if (opens(&s->p))
-		return 0;
-	s->other = s->key;
-	s->other.dport = port;
+	answer_to(&s->other, &s->p, s->key.vni, REVERSE);
 	f = bpf_map_lookup_elem(&flows, &s->other);
-	return f && f->flags & FLOW_SHARED && (s->p.proto == IPPROTO_TCP || now() < bpf_ntohl(f->awaited));
+	return !f || ports_free(f, s->p.proto);
 }
-
-enum entry {
-	ENTRY_NOTED = 0,
-	ENTRY_FAILED = 1, /* the packet could not be rewritten */
-	ENTRY_CLOSED = 2, /* the packet belongs to no connection to a published port */
-};
 
 /*
  * note_entry stores the node that answers must go to. Only connections to published ports may enter at other nodes. Otherwise
@@ -127,29 +127,29 @@ enum entry {
  */
 static __always_inline enum entry note_entry(struct __sk_buff *skb, struct scratch *s, __u32 vni)
 {
+	__be16 *known = NULL;
 	struct flow *have;
-	__be16 *known;
 
 	entry_of(skb, s);
 	answer_to(&s->key, &s->p, vni, REVERSE);
 	have = bpf_map_lookup_elem(&flows, &s->key);
-	if (have && is_entry_of(have, s)) {
-		follow(s, have);
-		return ENTRY_NOTED;
+	if (!have || !is_entry_of(have, s))
+		known = known_port(s);
+	if (known) { /* a connection keeps its changed port, also when the client's own becomes free */
+		s->key.dport = *known;
+		have = bpf_map_lookup_elem(&flows, &s->key);
 	}
-	known = known_port(s);
-	if (is_shared(s, known ? *known : s->p.sport))
-		return set_port(skb, &s->p, s->p.l4, s->p.sport, s->other.dport) ? ENTRY_FAILED : ENTRY_NOTED;
-	if (!known && !is_target(&s->p))
+	if (have && continues(s, have))
+		return follow(skb, s, have);
+	if (!is_target(&s->p))
 		return ENTRY_CLOSED;
-	/* A connection keeps its changed port, also when the client's own becomes free. */
-	if ((have && !ports_free(have, s->p.proto)) || (known && !opens(&s->p)))
-		return another_port(skb, s, known) ? ENTRY_FAILED : ENTRY_NOTED;
-	if (known)
+	if (known && opens(&s->p) && own_port_is_free(s)) {
+		if (have && is_entry_of(have, s))
+			evict(&s->key);
 		bpf_map_delete_elem(&entered, &s->entered);
-	s->back.flags |= make_room(1, 1);
-	bpf_map_update_elem(&flows, &s->key, &s->back, BPF_ANY);
-	return ENTRY_NOTED;
+		s->key.dport = s->p.sport;
+	}
+	return arrive(skb, s);
 }
 
 #endif

@@ -9,6 +9,7 @@
 #include "hold.h"
 #include "layer3.h"
 #include "refuse.h"
+#include "vip.h"
 
 static __always_inline int is_node_addr(const struct mesh_addr *a, __u16 from)
 {
@@ -129,9 +130,15 @@ static __always_inline int enter(struct __sk_buff *skb, struct scratch *s, __u16
 	if (returns_directly(s, from)) /* this node sees no answers, so it must not wait for them */
 		s->flow.flags |= FLOW_RETURN | FLOW_ACCEPTED;
 	s->flow.ifindex = s->ifindex;
-	keep();
-	count_begin(s);
 	return 0;
+}
+
+/* not_entered is like not_kept, for a published port. */
+static __always_inline int not_entered(struct __sk_buff *skb, struct scratch *s, int err, enum mesh_stage hook)
+{
+	int verdict = not_kept(skb, s, err);
+
+	return verdict == TC_ACT_SHOT || hook == MESH_BALANCE_CONTAINER ? verdict : to_client(skb, s, &s->flow, hook);
 }
 
 /*
@@ -182,7 +189,7 @@ static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u
 	__u32 note, limit = limit_for(&s->p);
 	/* A packet that was merged from several (GRO) leaves as several. */
 	int too_long = limit && s->p.length > limit && !skb->gso_size;
-	int again = 0, left;
+	int again = 0, left, err;
 
 	s->retried = retried(skb);
 	key_of(&s->key, &s->p, mesh, FORWARD);
@@ -198,7 +205,8 @@ static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u
 		again = fit == AGAIN;
 		if (!again) {
 			asked_on(s, f);
-			touch(s, f, REVERSE, CLIENT);
+			if (touch(s, f, CLIENT))
+				return drop(DROP_TABLE_FULL);
 		}
 	}
 	if (!f || again) {
@@ -207,11 +215,12 @@ static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u
 		if (f)
 			forget(s, f);
 		left = enter(skb, s, from);
-		if (left) {
-			if (again) /* a server of the node may accept the connection, and must get its other packets, too */
-				bpf_map_delete_elem(&flows, &s->key);
+		if (left)
 			return left > 0 ? TC_ACT_SHOT : forward(skb, hook);
-		}
+		err = keep(s);
+		if (err)
+			return not_entered(skb, s, err, hook);
+		count_begin();
 		f = &s->flow;
 	}
 	if (too_long && !s->admitted)

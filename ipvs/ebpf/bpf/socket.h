@@ -9,42 +9,12 @@
  * The same holds for connected UDP sockets: translation by packets can send their datagrams to another backend
  * when theirs is removed.
  *
- * No container evicts the entries of others from the map sockets. A container may freely have an eighth of it. Beyond that,
- * a new entry replaces an idle one of such containers. The ring socket_ring has their keys.
+ * A TCP socket carries its translation with it. Those of UDP sockets are in a map. If that is full, packets are translated.
  */
 #ifndef MESH_IPVS_SOCKET_H
 #define MESH_IPVS_SOCKET_H
 
 #include "choose.h"
-#include "../../../overlay/datapath/bpf/stage/usage.h"
-
-#define SOCKET_RING (SOCKETS / 4)
-#define SOCKET_WINDOW (SOCKETS - SOCKET_RING) /* those in the ring are not counted */
-#define SOCKET_SHARE (SOCKETS / 8)
-#define SOCKET_TRIES 4
-
-/* After this time without a use, an entry in the ring is idle. Programs ask for the peer of a TCP socket right after they connect. */
-#define SOCKET_IDLE_SECONDS(proto) ((proto) == IPPROTO_TCP ? 1 : 10)
-
-#define SOCKETS_MADE 0      /* index whose `made` counts all entries */
-#define SOCKETS_CONTAINER 1 /* containers follow, by hash; a few share an index */
-#define SOCKET_USAGES 8192
-
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, SOCKET_USAGES);
-	__type(key, __u32);
-	__type(value, struct usage);
-	PINNED;
-} socket_usages SEC(".maps");
-
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, SOCKET_RING);
-	__type(key, __u32);
-	__type(value, struct socket_key);
-	PINNED;
-} socket_ring SEC(".maps");
 
 /* socket_client returns the networks of the socket's container, or NULL if it is unknown or not of this node. */
 static __always_inline struct client *socket_client(struct bpf_sock_addr *ctx, const struct node *n)
@@ -109,67 +79,20 @@ static __always_inline int still_there(const struct socket_peer *to)
 }
 
 /*
- * answers reports whether a datagram to a VIP is an answer to the container itself: with translation by packets,
- * a container that is its own backend gets requests from the VIP. See to_vip.
+ * by_packets reports whether datagrams to a VIP belong to a flow that is translated by packets. They may be its answers:
+ * a container that is its own backend then gets requests from the VIP. See to_vip.
  */
-static __always_inline int answers(struct bpf_sock_addr *ctx, const struct service_key *service, const struct mesh_addr *own)
+static __always_inline int by_packets(struct bpf_sock_addr *ctx, const struct service_key *service, const struct mesh_addr *own, enum direction d)
 {
 	struct flow_key k = {
 		.src = *own, .dst = service->addr, .dport = (__be16)ctx->user_port,
-		.proto = IPPROTO_UDP, .direction = REVERSE, .vni = service->vni,
+		.proto = IPPROTO_UDP, .direction = d, .vni = service->vni,
 	};
 
 	if (!ctx->sk)
 		return 0;
 	k.sport = bpf_htons(ctx->sk->src_port);
 	return bpf_map_lookup_elem(&flows, &k) != NULL;
-}
-
-/* socket_is_free counts an entry for a container's network namespace. It reports whether the entry needs no place in the ring. */
-static __always_inline int socket_is_free(__u64 netns)
-{
-	__u32 counted = SOCKETS_MADE, h = SOCKETS_CONTAINER + mixed(mixed(0, netns), netns >> 32) % (SOCKET_USAGES - SOCKETS_CONTAINER);
-	struct usage *clock = bpf_map_lookup_elem(&socket_usages, &counted);
-	struct usage *own = bpf_map_lookup_elem(&socket_usages, &h);
-
-	if (!clock || !own || entries_of(own, clock->made, SOCKET_WINDOW) >= SOCKET_SHARE)
-		return 0;
-	own->entries++;
-	__sync_fetch_and_add(&clock->made, 1);
-	return 1;
-}
-
-/* replace_socket puts k into the ring, and deletes the entry that had the place: an idle one, or that of a few which was used least recently. */
-static __always_inline void replace_socket(const struct socket_key *k)
-{
-	__u32 best = 0, oldest = ~0, from = bpf_get_prandom_u32(), t = now();
-	struct socket_key *old;
-
-	for (__u32 i = 0; i < SOCKET_TRIES; i++) {
-		__u32 place = (from + i) % SOCKET_RING;
-		struct socket_peer *p;
-
-		old = bpf_map_lookup_elem(&socket_ring, &place);
-		p = old ? bpf_map_lookup_elem(&sockets, old) : NULL;
-		if (p && p->seen >= oldest)
-			continue;
-		best = place;
-		oldest = p ? p->seen : 0;
-		if (!p || t - p->seen > SOCKET_IDLE_SECONDS(old->proto))
-			break;
-	}
-	old = bpf_map_lookup_elem(&socket_ring, &best);
-	if (!old)
-		return;
-	bpf_map_delete_elem(&sockets, old);
-	*old = *k;
-}
-
-static __always_inline void add_socket(__u64 netns, const struct socket_key *k, const struct socket_peer *to)
-{
-	if (!socket_is_free(netns))
-		replace_socket(k);
-	bpf_map_update_elem(&sockets, k, to, BPF_ANY);
 }
 
 /* find_socket returns an entry and notes its use, or returns NULL. */
@@ -186,8 +109,36 @@ static __always_inline struct socket_peer *find_socket(const struct socket_key *
 	return p;
 }
 
+static __always_inline struct dialled *dialled_by(struct bpf_sock_addr *ctx, __u64 flags)
+{
+	struct bpf_sock *sk = ctx->sk;
+
+	return sk ? bpf_sk_storage_get(&dialled, sk, NULL, flags) : NULL;
+}
+
+/* store_translation stores that the socket k has got `to` instead of `asked`. It returns non-zero if there is no room. */
+static __always_inline int store_translation(struct bpf_sock_addr *ctx, const struct socket_key *k, const struct socket_peer *asked, const struct socket_peer *to)
+{
+	struct socket_key reverse = *k;
+	struct dialled *d;
+
+	if (k->proto == IPPROTO_UDP) {
+		reverse.addr = to->addr;
+		reverse.port = to->port;
+		reverse.direction = REVERSE;
+		return bpf_map_update_elem(&sockets, &reverse, asked, BPF_ANY) || bpf_map_update_elem(&sockets, k, to, BPF_ANY);
+	}
+	d = dialled_by(ctx, BPF_SK_STORAGE_GET_F_CREATE);
+	if (!d)
+		return -1;
+	d->asked = *asked;
+	d->backend = to->addr;
+	d->port = to->port;
+	return 0;
+}
+
 /* choose_for_socket chooses a backend, and stores it for getpeername and recvmsg. UDP sockets keep it for further datagrams. */
-static __always_inline int choose_for_socket(__u64 netns, struct socket_key *k, const struct service_key *service, const struct mesh_addr *own, struct socket_peer *to)
+static __always_inline int choose_for_socket(struct bpf_sock_addr *ctx, struct socket_key *k, const struct service_key *service, const struct mesh_addr *own, struct socket_peer *to)
 {
 	/* The source port is not known yet. */
 	struct client_id who = { .id.client = *own, .hash = bpf_get_prandom_u32() };
@@ -203,16 +154,10 @@ static __always_inline int choose_for_socket(__u64 netns, struct socket_key *k, 
 	to->service = b.service;
 	to->vni = service->vni;
 	to->seen = now();
-	if (k->proto == IPPROTO_UDP)
-		add_socket(netns, k, to);
 	back = *to;
 	back.addr = k->addr;
 	back.port = k->port;
-	k->addr = to->addr;
-	k->port = to->port;
-	k->direction = REVERSE;
-	add_socket(netns, k, &back);
-	return 0;
+	return store_translation(ctx, k, &back, to);
 }
 
 /* to_backend returns in `to` the backend that replaces a VIP. It returns non-zero if the address stays. */
@@ -234,15 +179,17 @@ static __always_inline int to_backend(struct bpf_sock_addr *ctx, const struct me
 	s = bpf_map_lookup_elem(&services, &service);
 	if (s && (s->local & SERVICE_BY_PACKET) && ctx->protocol == IPPROTO_TCP)
 		return -1;
-	if (ctx->protocol == IPPROTO_UDP && answers(ctx, &service, &own))
+	if (ctx->protocol == IPPROTO_UDP && by_packets(ctx, &service, &own, REVERSE))
 		return -1;
 	socket_key_of(&k, ctx, vip, FORWARD);
-	same = find_socket(&k);
+	same = ctx->protocol == IPPROTO_UDP ? find_socket(&k) : NULL;
 	if (same && still_there(same)) {
 		*to = *same;
 		return 0;
 	}
-	return choose_for_socket(bpf_get_netns_cookie(ctx), &k, &service, &own, to); /* counted when its first packet is seen */
+	if (ctx->protocol == IPPROTO_UDP && by_packets(ctx, &service, &own, FORWARD))
+		return -1;
+	return choose_for_socket(ctx, &k, &service, &own, to); /* counted when its first packet is seen */
 }
 
 /* connects is like to_backend, for connect(). */
@@ -261,8 +208,11 @@ static __always_inline int connects(struct bpf_sock_addr *ctx, const struct mesh
 /* asked_for returns the VIP that was replaced by `peer`, or NULL. */
 static __always_inline struct socket_peer *asked_for(struct bpf_sock_addr *ctx, const struct mesh_addr *peer)
 {
+	struct dialled *d = dialled_by(ctx, 0);
 	struct socket_key k;
 
+	if (d)
+		return same_addr(&d->backend, peer) && d->port == (__be16)ctx->user_port ? &d->asked : NULL;
 	socket_key_of(&k, ctx, peer, REVERSE);
 	return find_socket(&k);
 }

@@ -8,6 +8,30 @@
 #include "learn.h"
 #include "refuse.h"
 
+/* not_kept handles the first packet of a connection for which keep has failed. */
+static __always_inline int not_kept(struct __sk_buff *skb, struct scratch *s, int err)
+{
+	if (err != -E2BIG)
+		return drop(DROP_NO_ENTRY);
+	refused(s->flow.service, DROP_TABLE_FULL);
+	drop(DROP_TABLE_FULL);
+	return s->p.proto != IPPROTO_TCP || syn_to_reset(skb) ? TC_ACT_SHOT : bpf_redirect(skb->ifindex, 0);
+}
+
+/* begin creates the entries of the connection s->key, s->flow, and forwards its first packet. */
+static __always_inline int begin(struct __sk_buff *skb, struct scratch *s)
+{
+	int err = keep(s);
+
+	if (err)
+		return not_kept(skb, s, err);
+	if (s->flow.service)
+		count_begin();
+	if (translate(skb))
+		return drop(DROP_REWRITE);
+	return forward(skb, MESH_BALANCE_CONTAINER);
+}
+
 /* to_vip sends the first packet of a connection to a backend of s->service. s->key is its FORWARD key. */
 static __always_inline int to_vip(struct __sk_buff *skb, struct scratch *s)
 {
@@ -23,7 +47,7 @@ static __always_inline int to_vip(struct __sk_buff *skb, struct scratch *s)
 			return reset(skb, &s->p, DROP_NO_BACKEND);
 		return unreachable(skb, &s->p);
 	}
-	/* The entry of this connection was evicted, and another backend cannot continue it. */
+	/* The entry of this connection has expired, and another backend cannot continue it. */
 	if (s->p.proto == IPPROTO_TCP && !opens(&s->p)) {
 		refused(s->flow.service, DROP_BACKEND_GONE);
 		return reset(skb, &s->p, DROP_BACKEND_GONE);
@@ -33,11 +57,7 @@ static __always_inline int to_vip(struct __sk_buff *skb, struct scratch *s)
 	/* If a client is its own backend, the source becomes the VIP. Otherwise the answer would not leave the container. */
 	if (same_addr(&s->p.src, &s->flow.dst))
 		s->flow.src = s->p.dst;
-	keep();
-	count_begin(s);
-	if (rewrite(skb, &s->p, &s->flow))
-		return drop(DROP_REWRITE);
-	return forward(skb, MESH_BALANCE_CONTAINER);
+	return begin(skb, s);
 }
 
 /* untranslated creates entries for a connection that is not translated, and forwards the packet. */
@@ -47,17 +67,14 @@ static __always_inline int untranslated(struct __sk_buff *skb, struct scratch *s
 	s->flow.sport = s->p.sport;
 	s->flow.dst = s->p.dst;
 	s->flow.dport = s->p.dport;
-	keep();
-	if (rewrite(skb, &s->p, &s->flow))
-		return drop(DROP_REWRITE);
-	return forward(skb, MESH_BALANCE_CONTAINER);
+	return begin(skb, s);
 }
 
 /*
  * direct forwards packets that are not for a VIP. Their answers may match the entry of a connection through a
  * VIP. If that one is closed, its entry is deleted, and otherwise this connection gets another source port.
  * A connection that was translated at its socket gets entries for statistics, and to be reset when
- * its backend is removed. It works without them.
+ * its backend is removed.
  */
 static __always_inline int direct(struct __sk_buff *skb, struct scratch *s, __u32 vni)
 {
@@ -68,17 +85,14 @@ static __always_inline int direct(struct __sk_buff *skb, struct scratch *s, __u3
 		return forward(skb, MESH_BALANCE_CONTAINER);
 	}
 	__builtin_memset(&s->flow, 0, sizeof(s->flow));
-	if (socket_translated(skb, s, vni)) {
-		s->flow.dst = s->p.dst;
-		count_begin(s);
+	if (socket_translated(skb, vni))
 		return untranslated(skb, s);
-	}
 	answer_to(&s->other, &s->p, vni, REVERSE);
 	f = bpf_map_lookup_elem(&flows, &s->other);
 	if (!f)
 		return forward(skb, MESH_BALANCE_CONTAINER);
 	if (ports_free(f, s->p.proto)) {
-		bpf_map_delete_elem(&flows, &s->other);
+		evict(&s->other);
 		return forward(skb, MESH_BALANCE_CONTAINER);
 	}
 	return untranslated(skb, s);
@@ -118,17 +132,18 @@ static __always_inline int request(struct __sk_buff *skb, struct scratch *s, __u
 
 		if (fit == GONE) {
 			refused(f->service, DROP_BACKEND_GONE);
+			finish(f);
 			return reset(skb, &s->p, DROP_BACKEND_GONE);
 		}
 		if (fit == FIT) {
 			asked_on(s, f);
-			touch(s, f, REVERSE, CLIENT);
+			if (touch(s, f, CLIENT))
+				return drop(DROP_TABLE_FULL);
 			if (rewrite(skb, &s->p, f))
 				return drop(DROP_REWRITE);
 			return forward(skb, MESH_BALANCE_CONTAINER);
 		}
 		forget(s, f);
-		bpf_map_delete_elem(&flows, &s->key);
 	}
 	__builtin_memset(&s->service, 0, sizeof(s->service));
 	s->service.vni = vni;

@@ -29,7 +29,6 @@ func socketOf(c ebpf.Contact) socket { return socket{c.VNI, c.Local, c.Remote} }
 // census is one look at the connections.
 type census struct {
 	*Meter
-	owners  map[address]*service
 	sockets map[address]map[socket]sockdiag.Socket
 	found   map[socket]ebpf.Contact
 	silent  map[address]map[sockdiag.Socket]time.Duration
@@ -37,22 +36,17 @@ type census struct {
 	err     error
 }
 
-// scan finds the open connections and the last use of all services.
+// scan reads the whole table of connections, and the sockets of those that seem open.
 func (m *Meter) scan() error {
-	c := census{Meter: m, owners: map[address]*service{}, sockets: map[address]map[socket]sockdiag.Socket{}, found: map[socket]ebpf.Contact{}}
+	c := census{Meter: m, sockets: map[address]map[socket]sockdiag.Socket{}, found: map[socket]ebpf.Contact{}}
 	c.silent, c.devices = map[address]map[sockdiag.Socket]time.Duration{}, m.cfg.Dataplane.View().VPN.Range.Prefix
 	for _, s := range m.services {
 		s.open, s.pending, s.busy = 0, false, map[string]bool{}
-		for a, current := range s.backends {
-			if current || c.owners[a] == nil {
-				c.owners[a] = s
-			}
-		}
 	}
 	if err := m.cfg.Contacts(func(k ebpf.Contact) { c.count(k) }); err != nil {
 		return err
 	}
-	// A busy node evicts the entries of silent connections, which work on without them.
+	// A crowded table forgets connections that are silent for days. Some work on without their entries.
 	var evicted []ebpf.Contact
 	keys := map[socket]bool{}
 	for at, k := range m.open {
@@ -70,7 +64,7 @@ func (m *Meter) scan() error {
 	}
 	m.open, m.scanned = c.found, time.Now()
 	for _, s := range m.services {
-		maps.DeleteFunc(s.backends, func(_ address, current bool) bool { return !current })
+		s.dead = s.counted - s.open
 	}
 	if maps.Equal(keys, m.saved) {
 		return nil
@@ -82,13 +76,8 @@ func (m *Meter) scan() error {
 // count notes a contact, and reports whether it is a further open connection.
 func (c *census) count(k ebpf.Contact) bool {
 	backend := address{k.VNI, k.Backend}
-	s := c.owners[backend]
-	if s == nil || k.Called.IsValid() && k.Called == c.gateway { // the proxy counts its requests, without its health checks
-		return false
-	}
-	// Only the entry node can tell its proxy from a client of a published port, so that node records the use.
-	maybeProxy := k.Relayed && s.wasProxied
-	if maybeProxy && !s.published {
+	s, maybeProxy := c.serviceOf(backend, k.Called, k.Relayed)
+	if s == nil {
 		return false
 	}
 	if s.pending = s.pending || k.Pending; k.Taken && !maybeProxy {

@@ -2,8 +2,8 @@
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// The load balancer's table tells which connections went to a virtual IP or published port, and when. It cannot tell whether a silent
-// one is still open, so the sockets of containers decide that.
+// The load balancer counts the connections to virtual IPs and published ports. It cannot tell whether the ends of a silent
+// one still exist, so a scan compares its table with the sockets of containers from time to time.
 package meter
 
 import (
@@ -43,6 +43,7 @@ type Config struct {
 		View() agent.View
 		AppliedRevisions() (map[string]uint64, <-chan struct{})
 	}
+	Uses      func() ([]ebpf.Use, error)
 	Contacts  func(func(ebpf.Contact)) error
 	Namespace func(vni uint32, addr netip.Addr) (*os.File, error)
 	Proxies   func(context.Context) ([]map[string]web.Use, error)
@@ -63,12 +64,13 @@ type Meter struct {
 	began time.Time
 	warn  rate.Sometimes
 
-	mu       sync.Mutex
-	services map[string]*service // by ID
-	gateway  netip.Addr          // the address at which the proxy calls tasks
-	open     map[socket]ebpf.Contact
-	scanned  time.Time
-	saved    map[socket]bool
+	mu                sync.Mutex
+	services          map[string]*service // by ID
+	gateway           netip.Addr          // the address at which the proxy calls tasks
+	open              map[socket]ebpf.Contact
+	owners            map[address]*service // by backend
+	scanned, nextScan time.Time
+	saved             map[socket]bool
 }
 
 // New returns a Meter.
@@ -160,7 +162,7 @@ func (m *Meter) measure(ctx context.Context, q demand.Query) demand.Report {
 	defer m.mu.Unlock()
 	view := m.cfg.Dataplane.View()
 	m.follow(view)
-	scan := sync.OnceValue(m.scan)
+	connections := sync.OnceValue(func() error { return m.readConnections(q.Sleeping) })
 	proxies := sync.OnceValues(func() ([]map[string]web.Use, error) { return m.cfg.Proxies(ctx) })
 	report := demand.Report{}
 	for _, id := range q.Services {
@@ -169,8 +171,8 @@ func (m *Meter) measure(ctx context.Context, q demand.Query) demand.Report {
 			continue
 		}
 		u, err := s.requests(proxies, q.Sleeping)
-		if s.after > 0 || s.metric == elastic.Connections {
-			err = errors.Join(err, scan())
+		if s.countsConnections() {
+			err = errors.Join(err, connections())
 		}
 		if s.metric == elastic.CPU {
 			var tasks int

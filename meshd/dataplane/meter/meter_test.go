@@ -1,6 +1,7 @@
 package meter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -33,10 +34,10 @@ var task, caller, gateway = netip.MustParseAddr("127.0.0.2"), netip.MustParseAdd
 // node has a service db, whose task and caller share the test's network namespace.
 type node struct {
 	*Meter
-	t       *testing.T
-	table   []ebpf.Contact
-	proxies []map[string]web.Use
-	scans   atomic.Int32
+	t              *testing.T
+	table          []ebpf.Contact
+	proxies        []map[string]web.Use
+	samples, scans atomic.Int32
 
 	lock    sync.Mutex
 	view    agent.View
@@ -48,6 +49,7 @@ func newNode(t *testing.T) *node {
 	n := &node{t: t, changed: make(chan struct{})}
 	n.Meter = New(Config{
 		Dataplane: n, File: filepath.Join(t.TempDir(), "meter"), Logger: slog.New(slog.DiscardHandler),
+		Uses: n.uses,
 		Contacts: func(visit func(ebpf.Contact)) error {
 			n.scans.Add(1)
 			for _, c := range n.table {
@@ -64,6 +66,25 @@ func newNode(t *testing.T) *node {
 	n.began = n.began.Add(-time.Hour)
 	n.set(1, db(false))
 	return n
+}
+
+// uses counts the table as a load balancer does that misses the ends of connections.
+func (n *node) uses() (uses []ebpf.Use, _ error) {
+	n.samples.Add(1)
+	for _, c := range n.table {
+		u := ebpf.Use{Backend: c.Backend, Called: c.Called, Idle: c.Idle, Local: true}
+		if !c.Relayed {
+			u.Called = cmp.Or(c.Called, task)
+		}
+		if c.Taken {
+			u.LastClient = c.Client
+		}
+		if c.Local.IsValid() {
+			u.Open = 1
+		}
+		uses = append(uses, u)
+	}
+	return uses, nil
 }
 
 func db(sleeping bool) protocol.Network {
@@ -109,7 +130,11 @@ func (n *node) use(sleeping bool) demand.Use {
 
 func (n *node) wantOpen(what string, want float64) {
 	n.t.Helper()
-	eventually.True(n.t, what, func() bool { u := n.use(false); return u.Connections == want && (u.Idle == 0) == (want > 0) })
+	eventually.True(n.t, what, func() bool {
+		n.nextScan = time.Time{}
+		u := n.use(false)
+		return u.Connections == want && (u.Idle == 0) == (want > 0)
+	})
 }
 
 func (n *node) connect(published bool) (client *net.TCPConn, server net.Conn) {
@@ -235,7 +260,7 @@ func TestEarlierSleepConfirmsNothing(t *testing.T) {
 func TestSamplesOnlyWhileAwake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t)
-		n.table = []ebpf.Contact{{Backend: task, Taken: true}}
+		n.table = []ebpf.Contact{{Client: caller, Backend: task, Taken: true}}
 		n.set(1, db(true))
 		go n.Run(t.Context())
 		time.Sleep(time.Hour)
@@ -243,8 +268,8 @@ func TestSamplesOnlyWhileAwake(t *testing.T) {
 		time.Sleep(time.Second)
 		n.set(1) // the node's only caller was a job
 		time.Sleep(time.Minute - time.Second)
-		if scans, idle := n.scans.Load(), n.use(false).Idle; scans != 1 || idle != time.Minute-interval {
-			t.Errorf("%d samples and idle for %v, want one that sees the job's use", scans, idle)
+		if samples, idle := n.samples.Load(), n.use(false).Idle; samples != 1 || idle != time.Minute-interval {
+			t.Errorf("%d samples and idle for %v, want one that sees the job's use", samples, idle)
 		}
 	})
 }
@@ -275,5 +300,23 @@ func TestSilentClientsAreProbed(t *testing.T) {
 				t.Errorf("after %v of silence, SO_KEEPALIVE is %d (%v), want %d", silence, got, err, want)
 			}
 		}))
+	}
+}
+
+func TestCountsSpareScans(t *testing.T) {
+	need.Network(t)
+	n := newNode(t)
+	n.table = []ebpf.Contact{{Client: caller, Backend: task, Taken: true, Idle: time.Minute}}
+	if u := n.use(false); n.scans.Load() != 0 || u.Idle >= time.Hour {
+		t.Errorf("got %+v after %d scans, want the last use without any", u, n.scans.Load())
+	}
+	_, server := n.connect(true)
+	server.Close()
+	n.wantOpen("a dead connection does not count", 0)
+	n.nextScan = time.Now().Add(time.Hour)
+	n.scans.Store(0)
+	n.table = append(n.table, n.table[0], n.table[0])
+	if u := n.use(false); n.scans.Load() != 0 || u.Connections != 2 {
+		t.Errorf("got %+v after %d scans, want two new connections without any", u, n.scans.Load())
 	}
 }

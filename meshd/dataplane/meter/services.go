@@ -40,16 +40,19 @@ type service struct {
 	// tasks has the IDs for the addresses of its endpoints.
 	tasks map[address]string
 
-	// Results of the last scan.
-	open    int
-	pending bool
-	busy    map[string]bool // by task
+	// The load balancer has counted so many open connections, of which the last scan has found some dead. The others are open.
+	counted, dead, open int
+	hasFlows            bool // of UDP
+	pending             bool
+	busy                map[string]bool // by task
 }
 
 type address struct {
 	vni  uint32
 	addr netip.Addr
 }
+
+func (s *service) countsConnections() bool { return s.after > 0 || s.metric == elastic.Connections }
 
 // noteUse records a connection of a client, or a request if there is none.
 func (s *service) noteUse(ago time.Duration, client netip.Addr) {

@@ -24,6 +24,8 @@ func TestProblemsOpenOutlastRestartsAndClose(t *testing.T) {
 		store.DiskLow:            func(m *machine) { m.free = 9e9 },
 		store.InodesLow:          func(m *machine) { m.inodes = 90_000 },
 		store.MapFilling:         func(m *machine) { m.entries = 91 },
+		store.TableFilling:       func(m *machine) { m.table.Connections, m.table.Limit = 71, 100 },
+		store.TableFull:          func(m *machine) { m.table.RefusedAt = time.Now().Add(time.Hour) },
 		store.NetworkBehind:      func(m *machine) { m.behind = map[string]uint64{"back": 7} },
 		store.RenewalOverdue:     func(m *machine) { m.renewAt = time.Now().Add(-31 * time.Minute) },
 		store.RouteFails:         requests(0, 110),

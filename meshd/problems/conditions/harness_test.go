@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
@@ -34,6 +35,7 @@ type machine struct {
 	free, inodes           uint64
 	engine, proxy, manager error
 	pid, entries, calls    int
+	table                  conntable.Status
 	traffic                web.Traffic
 	overdue                []web.Overdue
 	faults                 []web.CallFault
@@ -115,6 +117,9 @@ func (c *cluster) restart() {
 		},
 		Traffic: func() ([]*ebpf.Traffic, error) {
 			return []*ebpf.Traffic{{Service: ipvs.Service{Name: "shop", Backends: []ipvs.Backend{{}}}, Outcomes: c.get().outcomes}}, nil
+		},
+		Tables: func() (map[string]conntable.Status, error) {
+			return map[string]conntable.Status{"balancer": c.get().table}, nil
 		},
 		Maps: func() ([]observe.MapFill, error) {
 			return []observe.MapFill{{Part: "overlay", Map: "peers", Entries: c.get().entries, Capacity: 100}}, nil

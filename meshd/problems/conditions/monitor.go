@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/observe"
@@ -35,6 +36,7 @@ type Sources struct {
 	Ping      func(context.Context) error // asks the engine
 	Vitals    func(ctx context.Context, all bool) (web.Vitals, error)
 	Maps      func() ([]observe.MapFill, error)
+	Tables    func() (map[string]conntable.Status, error)
 	Dataplane interface {
 		AppliedRevisions() (map[string]uint64, <-chan struct{})
 		Behind() (held map[string]uint64, failure string)
@@ -102,6 +104,7 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 	m.lookForLargest(ctx)
 	m.lookAtNetworks()
 	m.lookAtMaps()
+	m.lookAtTables()
 	if m.Machine != nil {
 		m.add(m.Machine(ctx)...)
 	}

@@ -106,6 +106,15 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 	case store.MapFilling:
 		f.Check, f.For, f.Cause = "maps", 0, fmt.Sprintf("the eBPF map %s of node %s has almost reached its limit of %d entries", is.Name, node, is.Total)
 		f.Advice = "spread the services over more nodes or networks; docs/limits.md lists what counts"
+	case store.TableFilling, store.TableFull:
+		f.Check, f.Item, f.For = "connections", is.Name, 0
+		f.Cause = fmt.Sprintf("the %s table of node %s is nearing its limit of %d connections", is.Name, node, is.Total)
+		if is.Type == store.TableFull {
+			f.Severity = store.SeverityError
+			f.Cause = fmt.Sprintf("node %s has refused new connections: its %s table has room for %d", node, is.Name, is.Total)
+		}
+		f.Advice = "open connections are not affected. On " + node + ", `meshctl net flows` shows who holds them. " +
+			"Restart meshd there with a higher --max-connections, or spread the clients over more nodes"
 	case store.NetworkBehind:
 		f.Check, f.Severity, f.Cause = "data plane", store.SeverityError, fmt.Sprintf("node %s does not apply the changes of network %s", node, is.Name)
 		f.Advice = "its connections may go to tasks that have ended. On " + node + ", `meshctl net check` shows what is wrong"

@@ -15,9 +15,10 @@
 
 static __always_inline struct endpoint *endpoint(__u32 vni, const struct mesh_addr *addr)
 {
-	struct endpoint_key key = { .vni = vni, .addr = *addr };
+	struct more_endpoint_key k = { .bits = 8 * sizeof(k.key), .key = { .vni = vni, .addr = *addr } };
+	struct endpoint *e = bpf_map_lookup_elem(&mesh_endpoints, &k.key);
 
-	return bpf_map_lookup_elem(&mesh_endpoints, &key);
+	return e ? e : bpf_map_lookup_elem(&mesh_more_endpoints, &k);
 }
 
 /* is_query reports whether the packet is for the node's resolver, which listens at the gateway's address. */

@@ -79,12 +79,27 @@ struct {
 
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
-	__uint(max_entries, 1 << 20);
+	__uint(max_entries, 65536);
 	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct endpoint_key);
 	__type(value, struct endpoint);
 	__uint(pinning, LIBBPF_PIN_BY_NAME);
 } mesh_endpoints SEC(".maps");
+
+struct more_endpoint_key {
+	__u32 bits; /* always those of the whole key */
+	struct endpoint_key key;
+};
+
+/* The endpoints beyond those. A trie is slower than a hash table, but takes no memory while it is empty. */
+struct {
+	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
+	__uint(max_entries, (1 << 20) - 65536);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, struct more_endpoint_key);
+	__type(value, struct endpoint);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+} mesh_more_endpoints SEC(".maps");
 
 /* The subnets of all networks of this node; the value is the network's VNI. */
 struct {
@@ -101,7 +116,7 @@ struct {
 #define ENCRYPTED_BARE 2   /* directly in WireGuard */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
-	__uint(max_entries, 65536);
+	__uint(max_entries, 16384);
 	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, __u32);
 	__type(value, __u32);
@@ -170,7 +185,7 @@ struct sender_key {
 
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, 16384);
+	__uint(max_entries, 8192);
 	__type(key, struct sender_key);
 	__type(value, struct mesh_addr);
 	__uint(pinning, LIBBPF_PIN_BY_NAME);

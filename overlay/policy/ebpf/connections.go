@@ -3,6 +3,7 @@ package ebpf
 import (
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -11,17 +12,15 @@ func (f *Filter) Connections() ([]policy.Connection, error) {
 	if f.kernel == nil {
 		return nil, nil
 	}
-	flows, err := f.kernel.liveFlows()
-	if err != nil {
-		return nil, err
-	}
-	connections := make([]policy.Connection, 0, len(flows))
-	for k, v := range flows {
-		if v.Flags&flowEnded == 0 {
+	var connections []policy.Connection
+	now := seconds()
+	err := f.kernel.flows.Each(func(k flowKey, v flow) {
+		// The programs ignore an expired flow, but a TCP connection passes until it is swept.
+		if v.Flags&flowEnded == 0 && (k.Protocol == unix.IPPROTO_TCP || !expired(k, v, now, false)) {
 			connections = append(connections, k.connection(v.Flags&flowInbound != 0))
 		}
-	}
-	return connections, nil
+	})
+	return connections, err
 }
 
 // Track adds the connections that have no entry. It also works before the first Set.
@@ -33,10 +32,11 @@ func (f *Filter) Track(connections []policy.Connection) error {
 		return err
 	}
 	now := seconds()
+	f.schedule = conntable.Schedule{} // the next sweep counts the changes
 	for _, c := range connections {
 		k := keyOf(c)
 		old, exists, err := f.kernel.flows.Get(k)
-		if err == nil && (!exists || old.Flags&flowEnded != 0 || expired(k, old, now)) {
+		if err == nil && (!exists || old.Flags&flowEnded != 0 || expired(k, old, now, false)) {
 			err = f.kernel.flows.Put(k, flow{Flags: flowAssured | flag(c.Inbound, flowInbound), Seen: now})
 		}
 		if err != nil {
@@ -53,6 +53,7 @@ func (f *Filter) End(connections []policy.Connection) error {
 		return nil
 	}
 	now := seconds()
+	f.schedule = conntable.Schedule{} // the next sweep counts the changes
 	for _, c := range connections {
 		var err error
 		if c.Protocol == policy.TCP {

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -42,7 +43,7 @@ func testReset(r *rig, f family) {
 	p := f.in(ingress, policy.TCP, stranger, 80)
 	r.connect(p)
 	r.want(passed, "segments that the container ignores", p.tcp(syn, 777, 0), p.tcp(rst, 777, 0), p.back().tcp(ack, 1, 1))
-	r.age(idleSeconds + 1)
+	r.age(conntable.IdleTime + 1)
 	r.wantTracked(1)
 	r.want(passed, "reset by the container", p.back().tcp(rst, 1, 0))
 	r.wantTracked(0)
@@ -81,15 +82,19 @@ func testExpiry(r *rig, f family) {
 	r.connect(p.fromPort(1))
 	r.want(passed, "half-closed, unanswered and UDP", p.fromPort(1).tcp(fin|ack, 1, 1), p.fromPort(2), udp)
 	for range 3 {
-		r.age(idleSeconds / 2)
+		r.age(conntable.IdleTime / 2)
 		r.want(passed, "response", udp.back())
 	}
-	r.age(idleSeconds + 1)
+	r.age(conntable.IdleTime + 1)
 	r.want(refused, "late response", udp.back())
 	r.wantTracked(2)
-	r.age(100 * halfClosedSeconds)
+	r.age(100 * conntable.ForgottenTime)
+	r.wantTracked(2)
+	r.want(passed, "idle connections", p.back().tcp(ack, 1, 1), p.fromPort(1).back().tcp(ack, 1, 2))
+	r.age(10)
+	r.want(passed, "FIN for an end that has vanished", p.tcp(fin|ack, 1, 1))
+	r.age(conntable.GivenUpTime + 1)
 	r.wantTracked(1)
-	r.want(passed, "idle connection", p.back().tcp(ack, 1, 1))
 }
 
 func testEcho(r *rig, f family) {

@@ -11,6 +11,5 @@
 // # Limits
 //
 //   - After two idle minutes, a UDP response counts as a new connection.
-//   - Only meshd removes expired entries. If it is stopped for long, they can displace idle connections.
 //   - Forbidden packets with IP options or extension headers are dropped without a refusal.
 package ebpf

@@ -1,6 +1,7 @@
 package ebpf
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/cilium/ebpf"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -30,18 +32,23 @@ type Filter struct {
 	kernel *kernel
 	// installed says that the pipeline has got the programs of kernel.
 	installed bool
-	// nextRead and nextSweep are the earliest times for reading whole maps again.
-	nextRead, nextSweep time.Time
+	// nextRead is the earliest time for reading all rules again.
+	nextRead time.Time
+	limit    conntable.Limit
+	schedule conntable.Schedule
 }
 
-const (
-	// readPause is how much longer than the last reading of all rules the pause after it is. DNS responses wait meanwhile.
-	readPause  = 100
-	sweepEvery = 5 * time.Second
-)
+// readPause is how much longer than the last reading of all rules the pause after it is. DNS responses wait meanwhile.
+const readPause = 100
 
-// New returns a filter. It loads nothing until there is a policy.
-func New(p Pipeline) *Filter { return &Filter{pipeline: p, spec: loadPolicy} }
+// New returns a filter with room for so many connections, or with the default for zero. It loads nothing until there is a policy.
+func New(p Pipeline, limit conntable.Limit) *Filter {
+	f := &Filter{pipeline: p, spec: loadPolicy, limit: cmp.Or(limit, conntable.DefaultLimit())}
+	for _, name := range []string{policyMapFlows, formerFlows} {
+		f.limit = f.limit.Holding(filepath.Join(f.dir(), name), 1)
+	}
+	return f
+}
 
 // Close releases the programs and maps. The pipeline goes on using them.
 func (f *Filter) Close() error {
@@ -60,7 +67,7 @@ func (f *Filter) load() error {
 	}
 	spec, err := f.spec()
 	if err == nil {
-		f.kernel, err = load(spec, f.pipeline.HooksPath(), f.dir())
+		f.kernel, err = load(spec, f.limit, f.pipeline.HooksPath(), f.dir())
 	}
 	if err != nil {
 		return fmt.Errorf("load programs of network policy: %w", err)
@@ -83,7 +90,7 @@ func (f *Filter) Set(s policy.State, grants []policy.Grant) error {
 	if f.kernel.generation == 0 && err != nil {
 		return err // programs without a state would drop all packets
 	}
-	return errors.Join(err, f.install(), f.sweep())
+	return errors.Join(err, f.install(), f.sweepIfDue())
 }
 
 // write looks for changes by others only if the content is the same as before, so that a new rule does not wait for that.
@@ -103,12 +110,16 @@ func (f *Filter) write(c content) error {
 
 func (f *Filter) install() error {
 	programs := f.kernel.objects.Programs
-	if err := f.pipeline.SetPolicyStages(programs[policyProgPolicyOut].FD(), programs[policyProgPolicyIn].FD()); err != nil {
+	set := func() error {
+		return f.pipeline.SetPolicyStages(programs[policyProgPolicyOut].FD(), programs[policyProgPolicyIn].FD())
+	}
+	if f.installed {
+		return set()
+	}
+	if err := f.kernel.takeOver(f.dir(), set); err != nil {
 		return err
 	}
-	if !f.installed {
-		awaitDecisions()
-	}
+	awaitDecisions()
 	f.installed = true
 	return nil
 }

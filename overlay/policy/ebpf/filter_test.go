@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -125,11 +126,12 @@ func TestRestart(t *testing.T) {
 		t.Errorf("events are %v, %v, want %v", events, err, want)
 	}
 	r.Close()
-	r.change(func(s *ebpf.CollectionSpec) { s.Maps[policyMapFlows].MaxEntries /= 2 })
-	r.must(r.Track([]policy.Connection{old.Connection}))
-	check("during an upgrade")
+	r.limit /= 2
+	r.must(r.load())
+	check("while the limit changes")
+	r.Close()
 	r.allow("none", "db")
-	check("after an upgrade")
+	check("with another limit")
 	r.Close()
 	r.must(r.Set(policy.State{}, nil))
 	if _, err := os.Stat(r.dir()); !errors.Is(err, os.ErrNotExist) {
@@ -161,4 +163,24 @@ func TestFullMap(t *testing.T) {
 	r.want(refused, "no longer allowed", v4.out(network, policy.TCP, cache, 1))
 	r.allow("none", "db:7")
 	r.connect(v4.out(network, policy.TCP, db, 7))
+}
+
+func TestUpgradeKeepsConnections(t *testing.T) {
+	r := newRig(t)
+	r.must(os.MkdirAll(r.dir(), 0o700))
+	former, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.LRUHash, KeySize: 44, ValueSize: 24, MaxEntries: 163840}) // as in e07b89ce
+	r.must(err)
+	defer former.Close()
+	r.must(former.Pin(filepath.Join(r.dir(), "flows")))
+	open, halfClosed, udp := v4.out(network, policy.TCP, db, 1), v4.out(network, policy.TCP, db, 2), v4.out(network, policy.UDP, db, 3)
+	r.must(former.Put(keyOf(open.Connection), [6]uint32{2048, seconds() - 86400}))
+	r.must(former.Put(keyOf(halfClosed.Connection), [6]uint32{2048, seconds() - 3600, 2, 2}))
+	r.must(former.Put(keyOf(udp.Connection), [6]uint32{0, seconds()}))
+	if !r.Inherited() {
+		t.Error("the filter does not expect to take over the connections")
+	}
+	r.allow("none", "db")
+	r.want(passed, "responses", open.back().tcp(ack, 1, 1), udp.back(), halfClosed.back().tcp(fin|ack, 1, 2), halfClosed.tcp(ack, 2, 2))
+	r.want(refused, "no connection", open.fromPort(1).back().tcp(ack, 1, 1))
+	r.wantTracked(2)
 }

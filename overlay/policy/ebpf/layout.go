@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -71,8 +72,8 @@ type (
 		VNI               uint32
 	}
 	flow struct {
-		Flags, Seen uint32
-		Out, In     struct{ Awaited, State uint32 }
+		Flags, Seen, Awaited uint32
+		Tracking             conntable.Tracking
 	}
 	event struct {
 		Of               flowKey
@@ -85,13 +86,10 @@ type (
 )
 
 const (
-	flowInbound = 1
-	flowOutside = 2
-	flowClosing = 8
-	flowEnded   = 16
-	flowAssured = 2048
-
-	idleSeconds = 120
+	flowInbound  = 1
+	flowEnded    = 16
+	flowAccepted = 64
+	flowAssured  = 2048
 )
 
 // port is in network byte order.

@@ -3,13 +3,13 @@ package ebpf
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/features"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/overlay/datapath"
 )
 
@@ -28,12 +28,16 @@ type kernel struct {
 	banks      [2]*bank
 	generation uint32
 	flows      datapath.Table[flowKey, flow]
+	table      conntable.Table
 	events     datapath.Table[event, uint64]
 	tally      datapath.Table[uint32, tally]
 }
 
 // load loads the programs without any rule, with the connections and events that are pinned in dir.
-func load(spec *ebpf.CollectionSpec, stagesPath, dir string) (*kernel, error) {
+func load(spec *ebpf.CollectionSpec, limit conntable.Limit, stagesPath, dir string) (*kernel, error) {
+	if err := limit.Apply(spec, 1); err != nil {
+		return nil, err
+	}
 	stages, err := ebpf.LoadPinnedMap(stagesPath, nil)
 	if err != nil {
 		return nil, err
@@ -59,25 +63,30 @@ func load(spec *ebpf.CollectionSpec, stagesPath, dir string) (*kernel, error) {
 			newBank(m[policyMapOwners1], m[policyMapRanges1], m[policyMapRules1], m[policyMapGrants1]),
 		},
 		flows:  datapath.NewTable[flowKey, flow]("policy connections", m[policyMapFlows]),
+		table:  conntable.Table{Limit: limit, Occupancy: m[policyMapOccupancy], Admission: m[policyMapAdmission]},
 		events: datapath.NewTable[event, uint64]("policy events", m[policyMapEvents]),
 		tally:  datapath.NewTable[uint32, tally]("policy tally", m[policyMapTally]),
 	}, nil
 }
 
-// unpinIncompatible gives up maps with the layout of another version. The caller of the filter tracks open connections again.
+// unpinIncompatible gives up the maps of another version. It keeps their connections for takeOver if it can read them. Otherwise the
+// caller of the filter tracks open connections again.
 func unpinIncompatible(spec *ebpf.CollectionSpec, dir string) error {
-	for name, want := range spec.Maps {
-		if want.Pinning == ebpf.PinNone {
-			continue
-		}
-		m, err := ebpf.LoadPinnedMap(filepath.Join(dir, name), nil)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
+	pins, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, pin := range pins {
+		path := filepath.Join(dir, pin.Name())
+		m, err := ebpf.LoadPinnedMap(path, nil)
 		if err != nil {
 			return err
 		}
-		if want.Compatible(m) != nil {
+		switch want := spec.Maps[pin.Name()]; {
+		case pin.Name() == formerFlows, want != nil && want.Compatible(m) == nil:
+		case pin.Name() == policyMapFlows && readable(m):
+			err = os.Rename(path, filepath.Join(dir, formerFlows))
+		default:
 			err = m.Unpin()
 		}
 		if err := errors.Join(err, m.Close()); err != nil {

@@ -16,34 +16,33 @@ import (
 //
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
-	policyMapEvents                 = "events"
-	policyMapFlows                  = "flows"
-	policyMapFragmentHand           = "fragment_hand"
-	policyMapFragmentRing           = "fragment_ring"
-	policyMapFragmentUsages         = "fragment_usages"
-	policyMapFragments              = "fragments"
-	policyMapGrants0                = "grants0"
-	policyMapGrants1                = "grants1"
-	policyMapMeshStages             = "mesh_stages"
-	policyMapOwners0                = "owners0"
-	policyMapOwners1                = "owners1"
-	policyMapPairs                  = "pairs"
-	policyMapRanges0                = "ranges0"
-	policyMapRanges1                = "ranges1"
-	policyMapReplaceable            = "replaceable"
-	policyMapRules0                 = "rules0"
-	policyMapRules1                 = "rules1"
-	policyMapScratch                = "scratch"
-	policyMapTally                  = "tally"
-	policyMapUsageClock             = "usage_clock"
-	policyMapUsages                 = "usages"
-	policyProgPolicyIn              = "policy_in"
-	policyProgPolicyOut             = "policy_out"
-	policyVarClientConnections      = "client_connections"
-	policyVarConnections            = "connections"
-	policyVarReplaceableConnections = "replaceable_connections"
-	policyVarState                  = "state"
-	policyVarUnassuredConnections   = "unassured_connections"
+	policyMapAdmission           = "admission"
+	policyMapEvents              = "events"
+	policyMapFlows               = "flows"
+	policyMapFragmentHand        = "fragment_hand"
+	policyMapFragmentRing        = "fragment_ring"
+	policyMapFragmentUsages      = "fragment_usages"
+	policyMapFragments           = "fragments"
+	policyMapGrants0             = "grants0"
+	policyMapGrants1             = "grants1"
+	policyMapMeshStages          = "mesh_stages"
+	policyMapOccupancy           = "occupancy"
+	policyMapOwners0             = "owners0"
+	policyMapOwners1             = "owners1"
+	policyMapPairs               = "pairs"
+	policyMapQueue               = "queue"
+	policyMapRanges0             = "ranges0"
+	policyMapRanges1             = "ranges1"
+	policyMapRules0              = "rules0"
+	policyMapRules1              = "rules1"
+	policyMapScratch             = "scratch"
+	policyMapTally               = "tally"
+	policyProgPolicyIn           = "policy_in"
+	policyProgPolicyOut          = "policy_out"
+	policyVarConnections         = "connections"
+	policyVarMigrating           = "migrating"
+	policyVarReservedConnections = "reserved_connections"
+	policyVarState               = "state"
 )
 
 // loadPolicy returns the embedded CollectionSpec for policy.
@@ -96,6 +95,7 @@ type policyProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type policyMapSpecs struct {
+	Admission      *ebpf.MapSpec `ebpf:"admission"`
 	Events         *ebpf.MapSpec `ebpf:"events"`
 	Flows          *ebpf.MapSpec `ebpf:"flows"`
 	FragmentHand   *ebpf.MapSpec `ebpf:"fragment_hand"`
@@ -105,29 +105,27 @@ type policyMapSpecs struct {
 	Grants0        *ebpf.MapSpec `ebpf:"grants0"`
 	Grants1        *ebpf.MapSpec `ebpf:"grants1"`
 	MeshStages     *ebpf.MapSpec `ebpf:"mesh_stages"`
+	Occupancy      *ebpf.MapSpec `ebpf:"occupancy"`
 	Owners0        *ebpf.MapSpec `ebpf:"owners0"`
 	Owners1        *ebpf.MapSpec `ebpf:"owners1"`
 	Pairs          *ebpf.MapSpec `ebpf:"pairs"`
+	Queue          *ebpf.MapSpec `ebpf:"queue"`
 	Ranges0        *ebpf.MapSpec `ebpf:"ranges0"`
 	Ranges1        *ebpf.MapSpec `ebpf:"ranges1"`
-	Replaceable    *ebpf.MapSpec `ebpf:"replaceable"`
 	Rules0         *ebpf.MapSpec `ebpf:"rules0"`
 	Rules1         *ebpf.MapSpec `ebpf:"rules1"`
 	Scratch        *ebpf.MapSpec `ebpf:"scratch"`
 	Tally          *ebpf.MapSpec `ebpf:"tally"`
-	UsageClock     *ebpf.MapSpec `ebpf:"usage_clock"`
-	Usages         *ebpf.MapSpec `ebpf:"usages"`
 }
 
 // policyVariableSpecs contains global variables before they are loaded into the kernel.
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type policyVariableSpecs struct {
-	ClientConnections      *ebpf.VariableSpec `ebpf:"client_connections"`
-	Connections            *ebpf.VariableSpec `ebpf:"connections"`
-	ReplaceableConnections *ebpf.VariableSpec `ebpf:"replaceable_connections"`
-	State                  *ebpf.VariableSpec `ebpf:"state"`
-	UnassuredConnections   *ebpf.VariableSpec `ebpf:"unassured_connections"`
+	Connections         *ebpf.VariableSpec `ebpf:"connections"`
+	Migrating           *ebpf.VariableSpec `ebpf:"migrating"`
+	ReservedConnections *ebpf.VariableSpec `ebpf:"reserved_connections"`
+	State               *ebpf.VariableSpec `ebpf:"state"`
 }
 
 // policyObjects contains all objects after they have been loaded into the kernel.
@@ -150,6 +148,7 @@ func (o *policyObjects) Close() error {
 //
 // It can be passed to loadPolicyObjects or ebpf.CollectionSpec.LoadAndAssign.
 type policyMaps struct {
+	Admission      *ebpf.Map `ebpf:"admission"`
 	Events         *ebpf.Map `ebpf:"events"`
 	Flows          *ebpf.Map `ebpf:"flows"`
 	FragmentHand   *ebpf.Map `ebpf:"fragment_hand"`
@@ -159,22 +158,22 @@ type policyMaps struct {
 	Grants0        *ebpf.Map `ebpf:"grants0"`
 	Grants1        *ebpf.Map `ebpf:"grants1"`
 	MeshStages     *ebpf.Map `ebpf:"mesh_stages"`
+	Occupancy      *ebpf.Map `ebpf:"occupancy"`
 	Owners0        *ebpf.Map `ebpf:"owners0"`
 	Owners1        *ebpf.Map `ebpf:"owners1"`
 	Pairs          *ebpf.Map `ebpf:"pairs"`
+	Queue          *ebpf.Map `ebpf:"queue"`
 	Ranges0        *ebpf.Map `ebpf:"ranges0"`
 	Ranges1        *ebpf.Map `ebpf:"ranges1"`
-	Replaceable    *ebpf.Map `ebpf:"replaceable"`
 	Rules0         *ebpf.Map `ebpf:"rules0"`
 	Rules1         *ebpf.Map `ebpf:"rules1"`
 	Scratch        *ebpf.Map `ebpf:"scratch"`
 	Tally          *ebpf.Map `ebpf:"tally"`
-	UsageClock     *ebpf.Map `ebpf:"usage_clock"`
-	Usages         *ebpf.Map `ebpf:"usages"`
 }
 
 func (m *policyMaps) Close() error {
 	return _PolicyClose(
+		m.Admission,
 		m.Events,
 		m.Flows,
 		m.FragmentHand,
@@ -184,18 +183,17 @@ func (m *policyMaps) Close() error {
 		m.Grants0,
 		m.Grants1,
 		m.MeshStages,
+		m.Occupancy,
 		m.Owners0,
 		m.Owners1,
 		m.Pairs,
+		m.Queue,
 		m.Ranges0,
 		m.Ranges1,
-		m.Replaceable,
 		m.Rules0,
 		m.Rules1,
 		m.Scratch,
 		m.Tally,
-		m.UsageClock,
-		m.Usages,
 	)
 }
 
@@ -203,11 +201,10 @@ func (m *policyMaps) Close() error {
 //
 // It can be passed to loadPolicyObjects or ebpf.CollectionSpec.LoadAndAssign.
 type policyVariables struct {
-	ClientConnections      *ebpf.Variable `ebpf:"client_connections"`
-	Connections            *ebpf.Variable `ebpf:"connections"`
-	ReplaceableConnections *ebpf.Variable `ebpf:"replaceable_connections"`
-	State                  *ebpf.Variable `ebpf:"state"`
-	UnassuredConnections   *ebpf.Variable `ebpf:"unassured_connections"`
+	Connections         *ebpf.Variable `ebpf:"connections"`
+	Migrating           *ebpf.Variable `ebpf:"migrating"`
+	ReservedConnections *ebpf.Variable `ebpf:"reserved_connections"`
+	State               *ebpf.Variable `ebpf:"state"`
 }
 
 // policyPrograms contains all programs after they have been loaded into the kernel.

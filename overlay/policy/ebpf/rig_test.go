@@ -62,7 +62,7 @@ func newRig(t testing.TB) *rig {
 		r.must(r.stages.Put(slot, p))
 		p.Close()
 	}
-	r.Filter = New(r)
+	r.Filter = New(r, 1<<16)
 	t.Cleanup(func() { r.Close(); r.stages.Close(); r.out.Close(); r.in.Close() })
 	return r
 }
@@ -124,6 +124,7 @@ func (r *rig) connect(p packet) {
 
 func (r *rig) wantTracked(n int) {
 	r.t.Helper()
+	r.must(r.kernel.sweep())
 	connections, err := r.Connections()
 	r.must(err)
 	if len(connections) != n {

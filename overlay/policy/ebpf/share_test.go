@@ -1,7 +1,6 @@
 package ebpf
 
 import (
-	"runtime"
 	"slices"
 	"testing"
 
@@ -11,43 +10,32 @@ import (
 )
 
 func TestIdleConnectionsSurviveFloods(t *testing.T) {
+	const limit = 1024
 	r := newRig(t)
-	size := 1024 + 128*runtime.NumCPU() // each processor keeps free entries
-	r.change(func(s *ebpf.CollectionSpec) {
-		s.Maps[policyMapFlows].MaxEntries = uint32(size)
-		s.Maps[policyMapUsageClock].Contents = []ebpf.MapKV{{Key: uint32(0), Value: [2]uint32{1: 1}}} // with a random salt, two clients may have one share
-		for name, n := range map[string]uint32{"connections": 384, "client_connections": 48, "unassured_connections": 96, "replaceable_connections": 192} {
-			r.must(s.Variables[name].Set(n))
-		}
+	r.limit = limit
+	r.change(func(s *ebpf.CollectionSpec) { // with a random salt, two clients may have one share
+		s.Maps[policyMapAdmission].Contents = []ebpf.MapKV{{Key: uint32(0), Value: [4]uint32{3: 1}}}
 	})
 	r.allow("any", "none")
-	p := v4.in(network, policy.TCP, db, 80)
 	var idle []packet
-	for i := range 2 * size {
-		if i >= 300 && i < 340 { // a pool of a client that has had many connections
-			r.connect(p.fromPort(60000 + i))
-			idle = append(idle, p.fromPort(60000+i).tcp(ack, 1, 1))
-		}
-		short := p.fromPort(i)
+	for i := range 2 * limit {
+		short, kept := v4.in(network, policy.TCP, db, 80).fromPort(i), v4.in(network, policy.TCP, cache, 80).fromPort(i)
 		r.connect(short)
 		r.want(passed, "end", short.tcp(rst, 1, 1))
-		r.connect(v4.in(network, policy.TCP, cache, 80).fromPort(i))
-		r.want(passed, "flood", v4.in(ingress, policy.TCP, byte(10+i%200), 80).fromPort(i), v4.in(ingress, policy.UDP, stranger, 80).fromPort(i))
+		if i < limit*3/4 {
+			r.connect(kept)
+			idle = append(idle, kept.tcp(ack, 1, 1))
+		} else {
+			r.want(refused, "client with three quarters of the table", kept)
+		}
+		forged := byte(10 + i%200)
+		r.want(passed, "flood", v4.in(ingress, policy.TCP, forged, 80).fromPort(i), v4.in(ingress, policy.UDP, forged, 80).fromPort(i))
 	}
+	r.age(86400)
+	r.wantTracked(len(idle))
 	r.want(passed, "idle connection", idle...)
-}
-
-func TestSurplus(t *testing.T) {
-	key := func(protocol policy.Protocol, from byte, port uint16) flowKey {
-		return keyOf(v4.in(network, protocol, from, port).Connection)
-	}
-	oldestFirst := []flowKey{key(policy.TCP, db, 1), key(policy.TCP, cache, 1), key(policy.TCP, cache, 2), key(policy.UDP, db, 1)}
-	flows := map[flowKey]flow{}
-	for i, k := range oldestFirst {
-		flows[k] = flow{Flags: flowInbound | flowAssured, Seen: uint32(i)}
-	}
-	if got, want := surplus(flows, 2), []flowKey{oldestFirst[1], oldestFirst[3]}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+	if got, err := r.Table(); err != nil || got.Connections != len(idle) || int(got.Refused) != 2*limit-len(idle) {
+		t.Errorf("got %+v, %v, want %d connections, and the others refused", got, err, len(idle))
 	}
 }
 

@@ -15,7 +15,7 @@ func openFilter(o *overlay.Overlay, driver overlay.Driver) policy.Filter {
 	if driver == overlay.DriverBridge {
 		return policyfilter.New(policyResolver)
 	}
-	return ebpf.New(o)
+	return ebpf.New(o, 0)
 }
 
 // filterCall is a call of a daemon's filter.

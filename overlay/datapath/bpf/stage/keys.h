@@ -24,11 +24,25 @@ struct flow_key {
 	__u32 vni;
 };
 
-/* Flags of a connection. The other bits belong to the stage that tracks it. */
-#define FLOW_CLOSING 8        /* FIN or RST was seen: its ports may be reused */
-#define FLOW_REPLACEABLE 512  /* a new connection may replace it: table.h */
-#define FLOW_BEYOND 1024      /* replaceable because its client exceeds its share */
-#define FLOW_ASSURED 2048     /* TCP: the client receives the backend's packets. UDP: it has lasted for more than a second */
+/* Flags of a connection. Earlier versions also set 512 and 1024. The other bits belong to the stage that tracks it. */
+#define FLOW_CLOSING 8    /* FIN or RST was seen */
+#define FLOW_ASSURED 2048 /* TCP: the client receives the backend's packets. UDP: it has lasted for more than a second */
+
+#define IDLE_SECONDS 120 /* after this time without a packet, a UDP flow has ended (RFC 4787 REQ-5) */
+
+/* The state of a connection. The arrays are indexed by enum end of tcp.h. All zero is an established connection. */
+struct tracking {
+	__u32 fin[2];   /* the number that acknowledges the FIN of this end */
+	__u32 expected; /* the last acknowledgement number of the NEAR end */
+	__u8 sent[2];
+	__u16 account; /* see table.h */
+};
+
+/* A connection in the queue of table.h. */
+struct queued {
+	struct flow_key key;
+	__u32 account;
+};
 
 struct fragment_key {
 	__u32 vni;

@@ -1,245 +1,246 @@
 /* SPDX-License-Identifier: GPL-2.0 */
 /*
- * A table of connections with fair shares: no client evicts the connections of others.
+ * The room in a table of connections. The package internal/conntable is the part of user space, and its DESIGN.md has the reasons.
  *
- * A client may freely use an eighth of the map. All connections together that are not
- * assured yet (FLOW_ASSURED) may use a quarter: anybody can forge their source addresses.
- * A TCP connection leaves it when its client has proven that it receives the backend's
- * packets, see may_assure. UDP flows from outside stay in that quarter, since a forged
- * source can send many packets and have them answered.
- * Beyond that a new connection replaces another one of its kind. The ring `replaceable`
- * has their keys, and flows has additional room for as many. The kernel evicts entries
- * only when none is free, so a connection that replaces another one evicts nothing else.
+ * Each connection is in one of four parts. Only those in the queue are ever evicted. If there is no room for
+ * another established connection, it is refused.
  *
- * Packets of known connections cost nothing more.
+ * Each stage that includes this header has its own table. It implements evict, and first defines:
  *
- * Each stage that includes this header has its own table. It first defines:
- *
- *   flows           a map from struct flow_key to struct flow, which has `flags` and `seen`
- *   get_scratch()   a struct for each CPU with the connection at hand, `key` and `flow`, and a __u32 `hand`
- *   IDLE_SECONDS    the time without a packet after which a UDP flow has ended
- *
- * It also implements client_of and evict.
+ *   flows           a map from struct flow_key to struct flow, which has `flags`, `seen` and `tracking`
+ *   get_scratch()   a struct for each CPU, with the struct queued `newest` and `oldest`
  */
 #ifndef MESH_STAGE_TABLE_H
 #define MESH_STAGE_TABLE_H
 
-#include "packet.h"
-#include "usage.h"
+#include "tcp.h"
 
-/* Numbers of connections; the loader sets them. */
+enum part {
+	ESTABLISHED = 0, /* TCP connections, also half-closed ones */
+	INSIDE = 1,      /* handshakes and UDP flows of containers and of the node */
+	OUTSIDE = 2,     /* those of other clients, whose addresses may be forged */
+	QUEUED = 3,      /* closed connections, and whatever does not fit into the two parts above */
+	PARTS,
+};
+
+/* Numbers of connections outside the queue. The loader sets them. */
 volatile const __u32 connections = 65536;
-volatile const __u32 client_connections = 8192;
-volatile const __u32 unassured_connections = 16384;
-volatile const __u32 replaceable_connections = 32768;
+volatile const __u32 reserved_connections = 4096; /* not for clients outside */
 
-/* Numbers of entries: most connections have two. */
-#define WINDOW (2 * connections) /* those of connections in the ring are not counted */
-#define CLIENT_SHARE (2 * client_connections)
-#define UNASSURED_SHARE (2 * unassured_connections)
+#define CROWDED (connections / 4 * 3)
+#define LARGE_SHARE (connections / 64)   /* of established connections */
+#define PART_SIZE (connections / 8)      /* of INSIDE and of OUTSIDE */
+#define SHARE_OF_PART (connections / 16)
 
-/* The tries are consecutive places, so a longer run of connections in use loses one, even if the ring has room elsewhere. */
-#define RING_TRIES 16
+#define QUEUE_TRIES 32
+#define QUEUE_SPARED (QUEUE_TRIES - 8) /* the last tries spare nothing; other processors may take the room that they make */
 
-#define UNASSURED 0    /* index of all connections that are not assured */
-#define FIRST_CLIENT 1 /* clients follow, by hash; a few share an index */
-#define USAGES 16384
+/* An account is a part and the hash of a client. The client zero stands for entries that user space has made. */
+#define CLIENTS 8192
+#define ACCOUNT(part, client) ((part) * CLIENTS + (client))
+#define PART_OF(account) ((account) / CLIENTS % PARTS)
 
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, USAGES);
-	__type(key, __u32);
-	__type(value, struct usage);
-	PINNED;
-} usages SEC(".maps");
-
-struct usage_clock {
-	__u32 made; /* entries made since boot, without those of connections in the ring */
-	__u32 salt; /* of the hash: an attacker cannot choose an address that shares the index of another client */
+/* Numbers of connections. Two processors may count the same event, so user space corrects them. */
+struct occupancy {
+	__s32 parts[PARTS];
+	__s32 accounts[PARTS * CLIENTS];
 };
 
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
 	__type(key, __u32);
-	__type(value, struct usage_clock);
+	__type(value, struct occupancy);
 	PINNED;
-} usage_clock SEC(".maps");
+} occupancy SEC(".maps");
 
-/* One key for each connection: FORWARD, or that of the only entry. */
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 32768);
-	__type(key, __u32);
-	__type(value, struct flow_key);
-	PINNED;
-} replaceable SEC(".maps");
-
-static __always_inline struct usage_clock *clock_of_usage(void)
-{
-	__u32 zero = 0;
-	struct usage_clock *c = bpf_map_lookup_elem(&usage_clock, &zero);
-
-	if (c && !c->salt)
-		c->salt = bpf_get_prandom_u32() | 1;
-	return c;
-}
-
-/*
- * The accounts of a client. Whoever forges its address cannot use up its share: connections from outside count for it
- * only when they are assured.
- */
-enum account {
-	OWN = 0,
-	CLAIMED = 1, /* from outside with this address, and not assured */
+struct admission {
+	__u64 refused;
+	__u32 refused_at; /* seconds since boot */
+	__u32 salt;       /* of the hash: an attacker cannot choose an address that shares the account of another client */
 };
 
-/* client_of returns a hash of the client of s->key, whose entry is f. */
-static __always_inline __u32 client_of(struct scratch *s, const struct flow *f, __u32 salt);
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct admission);
+	PINNED;
+} admission SEC(".maps");
 
-/* evict removes all entries of the connection k from flows. */
-static __always_inline void evict(struct scratch *s, const struct flow_key *k, const struct flow *f);
+struct {
+	__uint(type, BPF_MAP_TYPE_QUEUE);
+	__uint(max_entries, 32768);
+	__uint(value_size, sizeof(struct queued));
+	PINNED;
+} queue SEC(".maps");
 
-static __always_inline struct usage *usage_of(struct scratch *s, const struct flow *f, __u32 salt, enum account account)
+/* evict removes all entries of the connection k, and counts that. */
+__noinline int evict(struct flow_key *k);
+
+static __always_inline void *only_entry(void *array)
 {
-	__u32 index = FIRST_CLIENT + client_of(s, f, salt + account) % (USAGES - FIRST_CLIENT);
+	__u32 zero = 0;
 
-	return bpf_map_lookup_elem(&usages, &index);
+	return bpf_map_lookup_elem(array, &zero);
 }
 
-/*
- * used_at returns when the connection at a place in the ring was last seen, or zero if the place is free: its
- * connection is gone, closing or not assured, or a UDP flow that has ended.
- */
-__noinline __u32 used_at(__u32 place)
+static __always_inline __u32 client_salt(void)
 {
-	struct flow_key *k = bpf_map_lookup_elem(&replaceable, &place);
-	struct flow *f = k ? bpf_map_lookup_elem(&flows, k) : NULL;
+	struct admission *a = only_entry(&admission);
 
-	if (!f || (f->flags & (FLOW_REPLACEABLE | FLOW_ASSURED | FLOW_CLOSING)) != (FLOW_REPLACEABLE | FLOW_ASSURED))
+	if (!a)
 		return 0;
-	if (k->proto == IPPROTO_UDP && now() - f->seen > IDLE_SECONDS)
-		return 0;
-	return f->seen;
+	if (!a->salt)
+		a->salt = bpf_get_prandom_u32() | 1;
+	return a->salt;
 }
 
-/*
- * replace puts s->key into the ring and evicts the connection that had the place. If none of the next
- * places is free, it takes that of the connection that has been idle for longest.
- */
-__noinline int replace(void)
+static __always_inline __u32 client_with(__u32 hash)
 {
-	__u32 best = 0, oldest = ~0;
+	return 1 + hash % (CLIENTS - 1);
+}
+
+static __always_inline __s32 *count_of(struct occupancy *o, __u64 account)
+{
+	asm volatile("" : "+r"(account)); /* the verifier must see the mask */
+	return &o->accounts[account % (PARTS * CLIENTS)];
+}
+
+static __always_inline __s32 occupied(const struct occupancy *o)
+{
+	return o->parts[ESTABLISHED] + o->parts[INSIDE] + o->parts[OUTSIDE];
+}
+
+__noinline int count_connection(__u32 account, __s32 by)
+{
+	struct occupancy *o = only_entry(&occupancy);
+
+	if (!o)
+		return 0;
+	__sync_fetch_and_add(&o->parts[PART_OF(account)], by);
+	__sync_fetch_and_add(count_of(o, account), by);
+	return 0;
+}
+
+static __always_inline void count_refusal(void)
+{
+	struct admission *a = only_entry(&admission);
+
+	if (!a)
+		return;
+	__sync_fetch_and_add(&a->refused, 1);
+	a->refused_at = now();
+}
+
+/* has_room reports whether a client may establish another connection. If not, it counts a refusal. */
+__noinline int has_room(__u32 client, __u32 outside)
+{
+	__s32 limit = outside ? connections - reserved_connections : connections;
+	struct occupancy *o = only_entry(&occupancy);
+
+	if (!o)
+		return 0;
+	if (occupied(o) < limit && (o->parts[ESTABLISHED] < (__s32)CROWDED || *count_of(o, client) <= (__s32)LARGE_SHARE))
+		return 1;
+	count_refusal();
+	return 0;
+}
+
+static __always_inline int is_in_use(const struct flow *f)
+{
+	return f->flags & FLOW_ASSURED && !is_closed(&f->tracking) && (__s32)(now() - f->seen) <= IDLE_SECONDS;
+}
+
+/* advance_queue takes the oldest connection out of the queue. It reports whether that one must be evicted. */
+__noinline int advance_queue(__u32 spare)
+{
 	struct scratch *s = get_scratch();
-	struct flow_key *k;
 	struct flow *f;
 
-	if (!s)
+	if (!s || bpf_map_pop_elem(&queue, &s->oldest))
 		return 0;
-	/* Each CPU has a position of its own, or two of them would take the same place. */
-	if (!s->hand)
-		s->hand = bpf_get_prandom_u32();
-	for (int i = 0; i < RING_TRIES; i++) {
-		__u32 place = s->hand++ % replaceable_connections, seen = used_at(place);
-
-		if (seen >= oldest)
-			continue;
-		best = place;
-		oldest = seen;
-		if (!seen)
-			break;
-	}
-	k = bpf_map_lookup_elem(&replaceable, &best);
-	if (!k)
-		return 0;
-	f = bpf_map_lookup_elem(&flows, k);
-	if (f && f->flags & FLOW_REPLACEABLE)
-		evict(s, k, f);
-	*k = s->key;
-	return 0;
+	f = bpf_map_lookup_elem(&flows, &s->oldest.key);
+	if (!f || f->tracking.account != s->oldest.account)
+		return 0; /* it has left the queue, or this is a later connection with the same ports */
+	return !spare || !is_in_use(f) || bpf_map_push_elem(&queue, &s->oldest, 0);
 }
 
-/*
- * claim counts the entries of a new connection, s->key, and returns its flags. With FLOW_REPLACEABLE, replace must follow.
- * It does not call replace: their stacks together would be too large.
- */
-__noinline int claim(__u32 entries, __u32 outside)
+/* enqueue puts k into the queue, and returns its account, which has a random ticket instead of a client. */
+__noinline __u32 enqueue(struct flow_key *k)
 {
-	struct usage_clock *clock = clock_of_usage();
 	struct scratch *s = get_scratch();
-	struct usage *client, *unassured;
-	__u32 zero = UNASSURED;
 
-	if (!clock || !s)
+	if (!s || !k)
 		return 0;
-	client = usage_of(s, &s->flow, clock->salt, OWN);
-	unassured = bpf_map_lookup_elem(&usages, &zero);
-	if (!client || !unassured)
-		return 0;
-	if (entries_of(client, clock->made, WINDOW) >= CLIENT_SHARE)
-		return FLOW_REPLACEABLE | FLOW_BEYOND;
-	if (outside) {
-		client = usage_of(s, &s->flow, clock->salt, CLAIMED);
-		if (!client || entries_of(client, clock->made, WINDOW) >= CLIENT_SHARE)
-			return FLOW_REPLACEABLE;
+	s->newest.key = *k;
+	s->newest.account = ACCOUNT(QUEUED, bpf_get_prandom_u32() % CLIENTS);
+	for (int i = 0; i < QUEUE_TRIES && bpf_map_push_elem(&queue, &s->newest, 0); i++) {
+		if (advance_queue(i < QUEUE_SPARED))
+			evict(&s->oldest.key);
 	}
-	client->entries += entries;
-	if (entries_of(unassured, clock->made, WINDOW) >= UNASSURED_SHARE)
-		return FLOW_REPLACEABLE;
-	unassured->entries += entries;
-	__sync_fetch_and_add(&clock->made, entries);
-	return 0;
+	return s->newest.account;
 }
 
-/* make_room returns the flags of a new connection, s->key, whose entries may be made now. */
-static __always_inline __u16 make_room(__u32 entries, int outside)
+/* loose_account returns the account of a new handshake or UDP flow, or zero if it belongs into the queue. */
+__noinline __u32 loose_account(__u32 client, __u32 outside)
 {
-	__u16 flags = claim(entries, outside);
+	__u32 account = ACCOUNT(outside ? OUTSIDE : INSIDE, client);
+	struct occupancy *o = only_entry(&occupancy);
 
-	if (flags)
-		replace();
-	return flags;
+	if (!o || occupied(o) >= (__s32)CROWDED || o->parts[PART_OF(account)] >= (__s32)PART_SIZE)
+		return 0;
+	return *count_of(o, account) < (__s32)SHARE_OF_PART ? account : 0;
 }
 
-/*
- * charge counts the entries of a connection from outside for its client. It returns non-zero if the client has too many. The
- * connection then stays where it is: in the ring, or in the share of those that are not assured.
- */
-static __always_inline int charge(struct scratch *s, const struct flow *f, const struct usage_clock *clock, __u32 entries)
-{
-	struct usage *client = usage_of(s, f, clock->salt, OWN);
+#define E2BIG 7
+#define EEXIST 17
 
-	if (!client || entries_of(client, clock->made, WINDOW) >= CLIENT_SHARE)
-		return -1;
-	client->entries += entries;
-	return 0;
+/* add_entry adds an entry to a map of the table. It returns -E2BIG if the map is full, and another error if the kernel has no memory. */
+static __always_inline int add_entry(void *map, const void *key, const void *value, __u64 flags)
+{
+	int err = bpf_map_update_elem(map, key, value, flags);
+
+	if (err == -E2BIG)
+		count_refusal();
+	return err;
 }
 
-/* assured returns flags of a connection that has become assured. */
-static __always_inline __u16 assured(__u16 flags, int keeps)
+/* add_connection adds the entry f of a new connection. It returns -E2BIG if the connection is refused, or another error of the map. */
+static __always_inline int add_connection(struct flow_key *k, struct flow *f, __u32 client, __u32 outside)
 {
-	return (keeps ? flags : flags & ~FLOW_REPLACEABLE) | FLOW_ASSURED;
+	int err;
+
+	if (k->proto == IPPROTO_TCP && !has_room(client, outside))
+		return -E2BIG;
+	f->tracking.account = loose_account(client, outside);
+	if (!f->tracking.account)
+		f->tracking.account = enqueue(k);
+	err = add_entry(&flows, k, f, BPF_NOEXIST);
+	if (!err)
+		count_connection(f->tracking.account, 1);
+	return err;
 }
 
-/*
- * settle moves the entries of s->key, which becomes assured, out of the share of those that are not. It returns non-zero if the
- * connection keeps counting as before. The caller then sets the flags, see assured.
- */
-static __always_inline int settle(struct scratch *s, const struct flow *f, __u32 entries, int outside)
+static __always_inline int is_queued(const struct flow *f)
 {
-	struct usage_clock *clock = clock_of_usage();
-	__u32 zero = UNASSURED;
-	struct usage *unassured = bpf_map_lookup_elem(&usages, &zero);
+	return PART_OF(f->tracking.account) == QUEUED;
+}
 
-	if (!clock || !unassured || f->flags & FLOW_BEYOND)
-		return 1;
-	if (outside && (s->key.proto != IPPROTO_TCP || charge(s, f, clock, entries)))
-		return 1;
-	if (f->flags & FLOW_REPLACEABLE)
-		__sync_fetch_and_add(&clock->made, entries);
-	else if (unassured->entries >= entries)
-		unassured->entries -= entries;
-	return 0;
+static __always_inline void change_account(struct flow *f, __u32 account)
+{
+	__u32 was = f->tracking.account;
+
+	f->tracking.account = account;
+	count_connection(was, -1);
+	count_connection(account, 1);
+}
+
+/* retire moves a closed connection into the queue. */
+static __always_inline void retire(struct flow_key *k, struct flow *f)
+{
+	if (!is_queued(f))
+		change_account(f, enqueue(k));
 }
 
 #endif

@@ -2,44 +2,36 @@
 /*
  * The connections that were allowed. Each has one entry for a container, whose key has the container as its source.
  *
- * A connection without its entry is reset, and the kernel evicts idle ones first. So the table must not fill up: a TCP connection leaves
- * it with its last packet, and meshd removes what has expired (../sweep.go).
+ * A connection without its entry is reset. A TCP connection leaves the table with its last packet, and meshd removes what has
+ * expired (../sweep.go).
  */
 #ifndef MESH_POLICY_FLOWS_H
 #define MESH_POLICY_FLOWS_H
 
 #include "rules.h"
 
-#define IDLE_SECONDS 120 /* RFC 4787 REQ-5 */
-
-/* Flags beside those of keys.h. FLOW_CLOSING stands for a reset that may be forged, or for the FIN of both ends. */
+/* Flags beside those of keys.h. */
 #define FLOW_INBOUND 1  /* the far end has opened it */
 #define FLOW_OUTSIDE 2  /* ... which may have forged its address */
 #define FLOW_OF_NODE 4  /* ... which is a process of a node */
 #define FLOW_ENDED 16   /* by meshd */
-#define FLOW_COUNTED 32 /* in the shares; entries that meshd has made are not */
+#define FLOW_ACCEPTED 64 /* the SYN|ACK was seen */
 
-enum half_state {
-	OPEN = 0,
-	FIN_SENT = 1,
-	FIN_ACKED = 2,
-};
-
-/* One direction of a TCP connection. Processors write the two at the same time, so they share no word. */
-struct half {
-	__u32 awaited; /* the acknowledgement of its SYN|ACK, and later of its FIN */
-	__u32 state;
-};
-
+/* The container is the NEAR end. */
 struct flow {
 	__u32 flags;
-	__u32 seen; /* seconds since boot */
-	struct half out, in;
+	__u32 seen;    /* seconds since boot */
+	__u32 awaited; /* the acknowledgement of the SYN|ACK */
+	struct tracking tracking;
 };
 
+/* It is set while meshd copies the connections of a former table. */
+volatile __u32 migrating;
+
 struct {
-	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, 2 * 65536 + 32768); /* the window and the ring of table.h */
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 131072); /* the loader sets it */
+	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct flow_key);
 	__type(value, struct flow);
 	PINNED;
@@ -51,7 +43,7 @@ struct scratch {
 	struct flow_key key;
 	struct flow flow;
 	__u32 inbound; /* the packet is for the container */
-	__u32 hand;
+	struct queued newest, oldest;
 };
 
 struct {
@@ -80,15 +72,22 @@ static __always_inline __u32 hash_of_client(const struct flow_key *k, __u32 flag
 	return hash_of(~salt, &k->dst);
 }
 
-/* TCP has its own share, since only its entries are given back. */
-static __always_inline __u32 client_of(struct scratch *s, const struct flow *f, __u32 salt)
+static __always_inline __u32 client_of(const struct flow_key *k, const struct flow *f)
 {
-	return mixed(hash_of_client(&s->key, f->flags, salt), s->key.proto == IPPROTO_TCP);
+	return client_with(hash_of_client(k, f->flags, client_salt()));
 }
 
-static __always_inline void evict(struct scratch *s, const struct flow_key *k, const struct flow *f)
+__noinline int evict(struct flow_key *k)
 {
-	bpf_map_delete_elem(&flows, k);
+	struct flow *f = k ? bpf_map_lookup_elem(&flows, k) : NULL;
+	__u32 account;
+
+	if (!f)
+		return 0;
+	account = f->tracking.account;
+	if (!bpf_map_delete_elem(&flows, k))
+		count_connection(account, -1);
+	return 0;
 }
 
 /* seconds is a cheaper now, which may be a tick behind. */
@@ -120,108 +119,83 @@ static __always_inline __u32 origin_of(const struct scratch *s, const struct pai
 	return FLOW_INBOUND | (pair->flags & PAIR_NODE ? FLOW_OF_NODE : FLOW_OUTSIDE);
 }
 
-/* track makes the entry of the connection at hand. It returns non-zero if that fails. */
+/* track makes the entry of the connection at hand, in place of any earlier one. It returns an error like add_connection. */
 __noinline int track(__u32 origin)
 {
 	struct scratch *s = get_scratch();
+	int err;
 
 	if (!s)
 		return -1;
-	s->flow = (struct flow){ .flags = origin | FLOW_COUNTED, .seen = seconds() };
-	s->flow.flags |= make_room(1, origin & FLOW_OUTSIDE);
-	return bpf_map_update_elem(&flows, &s->key, &s->flow, BPF_ANY);
+	evict(&s->key);
+	s->flow = (struct flow){ .flags = origin, .seen = seconds() };
+	err = add_connection(&s->key, &s->flow, client_of(&s->key, &s->flow), origin & FLOW_OUTSIDE);
+	return err == -EEXIST ? 0 : err; /* another processor has had a packet of the same connection */
 }
 
-static __always_inline void give_back(struct usage *u)
-{
-	__u32 entries = u ? *(volatile __u32 *)&u->entries : 0;
-
-	if (entries)
-		u->entries = entries - 1;
-}
-
-/* forget removes the entry of the connection at hand, which has these flags, from the table and from the shares. */
-__noinline int forget(__u32 flags)
-{
-	struct usage_clock *clock = clock_of_usage();
-	struct scratch *s = get_scratch();
-	__u32 unassured = UNASSURED;
-
-	if (!s || !clock || bpf_map_delete_elem(&flows, &s->key) || !(flags & FLOW_COUNTED) || flags & FLOW_BEYOND)
-		return 0;
-	s->flow.flags = flags;
-	if (!(flags & FLOW_OUTSIDE) || (flags & (FLOW_ASSURED | FLOW_REPLACEABLE)) == FLOW_ASSURED)
-		give_back(usage_of(s, &s->flow, clock->salt, OWN));
-	if (flags & FLOW_REPLACEABLE)
-		return 0;
-	if (flags & FLOW_OUTSIDE)
-		give_back(usage_of(s, &s->flow, clock->salt, CLAIMED));
-	if (!(flags & FLOW_ASSURED))
-		give_back(bpf_map_lookup_elem(&usages, &unassured));
-	__sync_fetch_and_add(&clock->made, -1);
-	return 0;
-}
-
-__noinline int assure(struct flow *f)
+/* note_handshake returns non-zero if the client's last ACK must wait for room in the table. */
+__noinline int note_handshake(struct flow *f)
 {
 	struct scratch *s = get_scratch();
 
-	if (s && f)
-		f->flags = assured(f->flags, settle(s, f, 1, f->flags & FLOW_OUTSIDE));
+	if (!s || !f)
+		return 0;
+	if (!from_client(s, f)) {
+		if (accepts(&s->p)) {
+			f->awaited = bpf_ntohl(s->p.seq) + 1;
+			f->flags |= FLOW_ACCEPTED;
+		}
+		if (!may_assure(&s->p, BACKEND))
+			return 0;
+	} else if (!may_assure(&s->p, CLIENT) || !(f->flags & FLOW_ACCEPTED) || f->awaited != bpf_ntohl(s->p.ack)) {
+		return 0;
+	} else if (is_queued(f) && !has_room(client_of(&s->key, f), f->flags & FLOW_OUTSIDE)) {
+		return -1;
+	}
+	f->flags |= FLOW_ASSURED;
 	return 0;
 }
 
-/* note_reset keeps the entry if somebody outside may have guessed the ports. Only the container checks the sequence number. */
-static __always_inline void note_reset(const struct scratch *s, struct flow *f)
+/* place moves the TCP connection at hand to its part of the table. A closed one stays only if its reset may be forged. */
+__noinline int place(struct flow *f)
 {
-	if (s->inbound && s->key.vni == INGRESS(state) && (f->flags & (FLOW_ASSURED | FLOW_OF_NODE)) == FLOW_ASSURED)
-		f->flags |= FLOW_CLOSING;
-	else
-		forget(f->flags);
+	struct scratch *s = get_scratch();
+
+	if (!s || !f)
+		return 0;
+	if (f->tracking.sent[FAR] & SENT_LIKELY_RESET && !(f->tracking.sent[NEAR] & SENT_RESET))
+		retire(&s->key, f);
+	else if (is_closed(&f->tracking))
+		evict(&s->key);
+	else if (f->flags & FLOW_ASSURED)
+		change_account(f, ACCOUNT(ESTABLISHED, client_of(&s->key, f)));
+	return 0;
 }
 
-/* note_segment follows a TCP connection until both FINs are acknowledged. Before that, data may be sent again. */
-static __always_inline void note_segment(const struct scratch *s, struct flow *f)
-{
-	struct half *own = s->inbound ? &f->in : &f->out, *other = s->inbound ? &f->out : &f->in;
-	const struct packet *p = &s->p;
-	int acknowledges = p->tcp_flags & TCP_ACK && other->awaited && other->awaited == bpf_ntohl(p->ack);
-
-	if (!(f->flags & FLOW_ASSURED)) {
-		if (accepts(p))
-			own->awaited = bpf_ntohl(p->seq) + 1;
-		else if (from_client(s, f) ? acknowledges : may_assure(p, BACKEND))
-			assure(f);
-	}
-	if (p->tcp_flags & TCP_FIN && own->state == OPEN) {
-		own->awaited = bpf_ntohl(p->seq) + (p->length + L3 - p->l4 - p->tcp_header) + 1;
-		own->state = FIN_SENT;
-	}
-	if (acknowledges && other->state == FIN_SENT)
-		other->state = FIN_ACKED;
-	if (own->state == FIN_ACKED && other->state == FIN_ACKED)
-		forget(f->flags);
-	else if (own->state != OPEN && other->state != OPEN)
-		f->flags |= FLOW_CLOSING;
-	else if (f->flags & FLOW_CLOSING && !s->inbound)
-		f->flags &= ~FLOW_CLOSING; /* the container has ignored the reset */
-}
-
-/* touch notes a packet of a connection. To spare the shared cache line, it writes only what has changed. */
-static __always_inline void touch(const struct scratch *s, struct flow *f)
+/* touch notes a packet of a connection, and returns non-zero if it must be dropped. To spare the shared cache line, it writes only changes. */
+static __always_inline int touch(const struct scratch *s, struct flow *f)
 {
 	__u32 t = seconds();
+	__s32 idle = t - f->seen;
 
-	if (f->seen != t)
+	if (is_tickle(&s->p))
+		return 0;
+	if (idle && (s->inbound || !is_bare_ack(&s->p)))
 		f->seen = t;
 	if (s->p.proto != IPPROTO_TCP) {
 		if (!(f->flags & FLOW_ASSURED) && !from_client(s, f))
-			assure(f);
-	} else if (s->p.tcp_flags & TCP_RST) {
-		note_reset(s, f);
-	} else {
-		note_segment(s, f);
+			f->flags |= FLOW_ASSURED;
+		return 0;
 	}
+	if (!(f->flags & FLOW_ASSURED) && note_handshake(f))
+		return -1;
+	if (s->inbound)
+		note_far(&f->tracking, &s->p, s->key.vni == INGRESS(state) && (f->flags & (FLOW_ASSURED | FLOW_OF_NODE)) == FLOW_ASSURED);
+	else
+		note_near(&f->tracking, &s->p, idle);
+	if (is_closed(&f->tracking) || PART_OF(f->tracking.account) != ESTABLISHED)
+		place(f);
+	return 0;
 }
 
 #endif

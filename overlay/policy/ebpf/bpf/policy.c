@@ -73,6 +73,7 @@ static __always_inline enum action admit(struct scratch *s, struct pair *pair)
 {
 	__u32 origin = origin_of(s, pair);
 	struct flow *old;
+	int err;
 
 	if (!allows(pair, &s->key, s->inbound)) {
 		if (pair->state != state)
@@ -83,17 +84,14 @@ static __always_inline enum action admit(struct scratch *s, struct pair *pair)
 		return REFUSE;
 	}
 	old = flow_of(&s->key);
-	if (old) {
-		/* A repeated or forged SYN changes nothing. */
-		if (from_client(s, old) && !(old->flags & (FLOW_CLOSING | FLOW_ENDED)) && old->in.state == OPEN && old->out.state == OPEN)
-			return PASS;
-		forget(old->flags);
-	}
-	if (track(origin))
-		return DROP;
+	if (old && from_client(s, old) && !(old->flags & FLOW_ENDED) && !is_closing(&old->tracking))
+		return PASS; /* a repeated or forged SYN changes nothing */
+	err = track(origin);
+	if (err)
+		return err == -E2BIG ? REFUSE : DROP;
 	/* After a change, meshd looks for connections to end. It may have missed this one. */
 	if (pair->state != state) {
-		forget(s->flow.flags);
+		evict(&s->key);
 		return AGAIN;
 	}
 	if (pair->flags & PAIR_AUDIT)
@@ -187,8 +185,7 @@ __noinline int check(struct __sk_buff *skb, struct pair *pair)
 	if (f && continues(s, f)) {
 		if (f->flags & FLOW_ENDED)
 			return s->p.tcp_flags & TCP_RST && !has_payload(&s->p) ? PASS : REFUSE;
-		touch(s, f);
-		return PASS;
+		return touch(s, f) ? DROP : PASS;
 	}
 	if (is_error(&s->p) && is_related(skb, pair))
 		return PASS;
@@ -252,7 +249,7 @@ static __always_inline int filter(struct __sk_buff *skb, const enum mesh_stage s
 		return next_stage(skb, stage);
 	action = check(skb, pair);
 	if (action != PASS)
-		return action == REFUSE && !make_refusal(skb) ? send_refusal(skb, stage) : TC_ACT_SHOT;
+		return action == REFUSE && !migrating && !make_refusal(skb) ? send_refusal(skb, stage) : TC_ACT_SHOT;
 	if (s->p.first)
 		remember();
 	return next_stage(skb, stage);

@@ -1,0 +1,99 @@
+// Package conntable is the user-space part of the tables of connections that the load balancer and network policy keep in eBPF maps.
+//
+// The programs share overlay/datapath/bpf/stage/table.h and tcp.h, whose structures and constants this package repeats.
+// DESIGN.md has the reasons.
+package conntable
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/cilium/ebpf"
+	"golang.org/x/sys/unix"
+)
+
+// Limit is the number of connections at which a table refuses new ones. Its queue comes on top.
+type Limit uint32
+
+// The range of limits that users may choose.
+const (
+	MinLimit Limit = 1 << 10
+	MaxLimit Limit = 1 << 25
+)
+
+const (
+	maxQueue   = 1 << 15
+	maxReserve = 1 << 13
+	// The default capacities are powers of two, to which the kernel rounds up the number of buckets.
+	minCapacity, maxCapacity = 1 << 17, 1 << 20
+	// memoryPerConnection is less than 16 KiB, because Linux reports less memory than a machine has.
+	memoryPerConnection = 12 << 10
+)
+
+// DefaultLimit returns the limit for this machine.
+func DefaultLimit() Limit {
+	var info unix.Sysinfo_t
+	_ = unix.Sysinfo(&info) // it fails only for a bad pointer
+	return LimitFor(info.Totalram * uint64(info.Unit))
+}
+
+// LimitFor returns the default limit for a machine with so many bytes of memory.
+func LimitFor(memory uint64) Limit {
+	capacity := uint64(minCapacity)
+	for capacity < maxCapacity && 2*capacity*memoryPerConnection <= memory {
+		capacity *= 2
+	}
+	return Limit(capacity - maxQueue)
+}
+
+// Queue returns the length of the queue.
+func (l Limit) Queue() uint32 { return min(uint32(l+1)/2, maxQueue) }
+
+// Reserve returns the number of connections that clients outside cannot have.
+func (l Limit) Reserve() uint32 { return min(uint32(l)/16, maxReserve) }
+
+// Capacity returns the number of connections in a full table with a full queue.
+func (l Limit) Capacity() uint32 { return uint32(l) + l.Queue() }
+
+// Crowded returns the number of connections from which a table is under pressure.
+func (l Limit) Crowded() int { return int(l) / 4 * 3 }
+
+// Apply sets the sizes of the table in spec. A connection has at most so many entries.
+func (l Limit) Apply(spec *ebpf.CollectionSpec, entries uint32) error {
+	spec.Maps["flows"].MaxEntries = entries * l.Capacity()
+	if spec.Maps["queue"] == nil { // these programs only read the table
+		return nil
+	}
+	spec.Maps["queue"].MaxEntries = l.Queue()
+	err := errors.Join(spec.Variables["connections"].Set(uint32(l)), spec.Variables["reserved_connections"].Set(l.Reserve()))
+	if err != nil {
+		return fmt.Errorf("set size of connection table: %w", err)
+	}
+	return nil
+}
+
+// Holding returns l, or a higher limit if a table of that size could not take over the entries of the map that is pinned at path.
+func (l Limit) Holding(path string, entries uint32) Limit {
+	m, err := ebpf.LoadPinnedMap(path, nil)
+	if err != nil {
+		return l
+	}
+	defer m.Close()
+	if m.MaxEntries() <= entries*l.Capacity() {
+		return l
+	}
+	return max(l, Limit(Entries(path)/entries))
+}
+
+// Entries counts the entries of a pinned map with any layout. It returns zero if there is no such map.
+func Entries(path string) (n uint32) {
+	m, err := ebpf.LoadPinnedMap(path, nil)
+	if err != nil {
+		return 0
+	}
+	defer m.Close()
+	for key, _ := m.NextKeyBytes(nil); key != nil && n < m.MaxEntries(); key, _ = m.NextKeyBytes(key) {
+		n++
+	}
+	return n
+}

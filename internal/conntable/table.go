@@ -1,0 +1,87 @@
+package conntable
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/cilium/ebpf"
+	"golang.org/x/sys/unix"
+)
+
+// Part is enum part.
+type Part int
+
+// The parts of a table.
+const (
+	Established Part = iota
+	Inside
+	Outside
+	Queued
+)
+
+const parts, clients = 4, 8192
+
+// Counts is struct occupancy: the numbers of connections in a table.
+type Counts struct {
+	Parts    [parts]int32
+	Accounts [parts * clients]int32
+}
+
+// Add counts a connection.
+func (c *Counts) Add(t Tracking) {
+	c.Parts[t.Part()]++
+	c.Accounts[int(t.Account)%len(c.Accounts)]++
+}
+
+// Occupied returns the number of connections that count towards the limit.
+func (c *Counts) Occupied() int {
+	return int(max(c.Parts[Established]+c.Parts[Inside]+c.Parts[Outside], 0))
+}
+
+// Table has the maps that describe a table of connections.
+type Table struct {
+	Limit                Limit
+	Occupancy, Admission *ebpf.Map
+}
+
+// Counts returns what the programs have counted.
+func (t Table) Counts() (*Counts, error) {
+	c := &Counts{}
+	if err := t.Occupancy.Lookup(uint32(0), c); err != nil {
+		return c, fmt.Errorf("read number of connections: %w", err)
+	}
+	return c, nil
+}
+
+// Status says how full a table is.
+type Status struct {
+	Connections, Limit int
+	// Refused counts the attempts for which there was no room. RefusedAt is the time of the last one, or zero.
+	Refused   uint64
+	RefusedAt time.Time
+}
+
+// Status returns how full the table is, without reading it.
+func (t Table) Status() (Status, error) {
+	var admission struct {
+		Refused         uint64
+		RefusedAt, Salt uint32
+	}
+	counts, err := t.Counts()
+	if err := errors.Join(err, t.Admission.Lookup(uint32(0), &admission)); err != nil {
+		return Status{}, err
+	}
+	s := Status{Connections: counts.Occupied(), Limit: int(t.Limit), Refused: admission.Refused}
+	if s.Refused > 0 {
+		s.RefusedAt = time.Now().Add(-time.Duration(Now()-admission.RefusedAt) * time.Second)
+	}
+	return s, nil
+}
+
+// Now returns the time on the programs' clock, in seconds since boot.
+func Now() uint32 {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &t) // it fails only for unknown clocks
+	return uint32(t.Sec)
+}

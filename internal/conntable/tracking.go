@@ -1,0 +1,57 @@
+package conntable
+
+// Tracking is struct tracking: the state of a connection.
+type Tracking struct {
+	FarFin, NearFin, Expected uint32
+	Far, Near                 Sent
+	Account                   uint16
+}
+
+// Sent says what one end of a TCP connection has sent.
+type Sent uint8
+
+// The bits of Sent, as in tcp.h.
+const (
+	Fin Sent = 1 << iota
+	LastAck
+	Reset
+	LikelyReset
+	DoubtfulReset
+	Nothing
+)
+
+// Closed reports whether the connection can carry no more data.
+func (t Tracking) Closed() bool {
+	return (t.Far|t.Near)&(Reset|LikelyReset) != 0 || t.Far&t.Near&LastAck != 0
+}
+
+// Closing reports whether either end has sent a FIN or a reset.
+func (t Tracking) Closing() bool { return (t.Far|t.Near)&^Nothing != 0 }
+
+// Part returns the part of the table in which the connection is.
+func (t Tracking) Part() Part { return Part(t.Account / clients % parts) }
+
+// Times after which a silent connection expires, in seconds.
+const (
+	// TimeWait is for closed connections, as in Linux.
+	TimeWait = 60
+	// IdleTime is for UDP flows (RFC 4787 REQ-5) and handshakes.
+	IdleTime = 120
+	// GivenUpTime is for connections with unacknowledged data. TCP repeats that at least every two minutes, until it gives up.
+	GivenUpTime = 15 * 60
+	// ForgottenTime is for established connections, but only in a crowded table.
+	ForgottenTime = 5 * 24 * 60 * 60
+)
+
+// Expired reports whether a TCP connection that has been silent for so many seconds may be removed.
+func (t Tracking) Expired(idle int32, crowded bool) bool {
+	switch {
+	case t.Closed():
+		return idle > TimeWait
+	case t.Part() != Established:
+		return idle > IdleTime
+	case t.Far&Nothing != 0:
+		return idle > GivenUpTime
+	}
+	return crowded && idle > ForgottenTime
+}

@@ -1,0 +1,235 @@
+package ebpf
+
+import (
+	"maps"
+	"testing"
+
+	"github.com/meshd/meshd/internal/conntable"
+	"github.com/meshd/meshd/ipvs"
+)
+
+// fixSalt sets the salt of the clients' hash. With a random one, two clients of a test may share an account.
+func (r *rig) fixSalt() { r.must(r.b.objects.Admission.Put(uint32(0), [4]uint32{3: 1})) }
+
+func (r *rig) openTCP() (n int) {
+	uses, err := r.b.Uses()
+	r.must(err)
+	for _, u := range uses {
+		if u.Protocol == ipvs.TCP {
+			n += u.Open
+		}
+	}
+	return n
+}
+
+func (r *rig) entries() map[flowKey]flow {
+	var err error
+	entries := maps.Collect(all[flowKey, flow](r.b.objects.Flows, &err))
+	r.must(err)
+	return entries
+}
+
+func (r *rig) wantEmpty() {
+	r.t.Helper()
+	if left, counts := r.entries(), r.counts(); len(left) > 0 || *counts != (conntable.Counts{}) || r.openTCP() != 0 {
+		r.t.Errorf("want an empty table, got %d entries, the parts %v and %d open connections", len(left), counts.Parts, r.openTCP())
+	}
+}
+
+func (r *rig) want(what string, ok bool) {
+	r.t.Helper()
+	if !ok {
+		r.t.Fatalf("want %s; the parts are %v", what, r.counts().Parts)
+	}
+}
+
+func newPair(t *testing.T) pair {
+	p := pair{newRigOf(t, ModeAuto, modelLimit), newRigOf(t, ModeAuto, 4*modelLimit)}.set()
+	p.a.fixSalt()
+	return p
+}
+
+func (p pair) wait(seconds uint32) *sweep {
+	p.a.pass(seconds)
+	p.b.pass(seconds)
+	p.b.sweep()
+	return p.a.sweep()
+}
+
+// fill opens connections from one host until one is refused.
+func (p pair) fill(w way, host int) (opened []*conn) {
+	for c := p.conn(w, host, 2000); c.open(); c = p.conn(w, host, 2000+len(opened)) {
+		opened = append(opened, c)
+	}
+	return opened
+}
+
+func onEachWay(t *testing.T, ways []way, test func(p pair, w way)) {
+	for _, w := range ways {
+		t.Run(string(w), func(t *testing.T) { test(newPair(t), w) })
+	}
+}
+
+// No sweep runs here, as when meshd is stopped.
+func TestTableKeepsQuietConnectionsAmongShortOnes(t *testing.T) {
+	onEachWay(t, ways, func(p pair, w way) {
+		quiet, uploading, downloading := p.conn(w, 1, 1), p.conn(w, 1, 2), p.conn(w, 1, 3)
+		p.a.want("three connections", quiet.open() && uploading.open() && downloading.open())
+		p.a.want("two half-closed ones", uploading.shut(byServer) && downloading.shut(byClient))
+		p.a.pass(86400)
+		for i := range 8 * modelLimit {
+			c, first := p.conn(w, 1, 2000+i), side(i%2)
+			p.a.want("a short connection", c.open() && c.say(byClient))
+			if i%4 < 2 {
+				p.a.want("its end", c.shut(first) && c.shut(1-first))
+			} else {
+				p.a.want("its reset", c.send(first, rst, ""))
+			}
+		}
+		p.a.want("all three to work", quiet.say(byServer) && uploading.say(byClient) && downloading.say(byServer))
+	})
+}
+
+func TestTableRefusesLargeClientsFirst(t *testing.T) {
+	p := newPair(t)
+	all := p.fill(toLocalTask, 1)
+	p.a.want("three quarters for one address", len(all) == modelLimit*3/4)
+	got := p.a.underlay(tcp("100.64.0.1:1", nodeA+":8080", syn))
+	is(t, "the refusal", got, redirected, nodeA+":8080", "100.64.0.1:1")
+	table, err := p.a.b.Table()
+	if got.flags&rst == 0 || err != nil || table.Refused != 2 || table.Connections != len(all) || p.a.drops("table-full") != 2 {
+		t.Errorf("want a reset and two counted refusals, got %v, %+v, %v", got, table, err)
+	}
+	late := p.conn(toLocalTask, 100, 1)
+	p.a.want("a handshake", late.send(byClient, syn, "") && late.send(byServer, syn|ack, ""))
+	for host := 2; host < 20; host++ {
+		all = append(all, p.fill(toLocalTask, host)...)
+	}
+	p.a.want("all but the reserve for others", len(all) == modelLimit*15/16)
+	p.a.want("the handshake to wait", !late.send(byClient, ack, ""))
+	p.a.want("it to end when there is room", all[0].send(byClient, rst, "") && late.send(byClient, ack, ""))
+	all[0] = late
+	for host := range 20 {
+		all = append(all, p.fill(toVIP, host)...)
+	}
+	p.a.want("the reserve for tasks", len(all) == modelLimit)
+	for _, c := range all {
+		p.a.want("each connection to work", c.say(byServer))
+	}
+}
+
+func TestTableForgetsOnlyUnderPressure(t *testing.T) {
+	p := newPair(t)
+	spared, forgotten := p.conn(toLocalTask, 1, 1), p.conn(toLocalTask, 1, 2)
+	p.a.want("two connections", spared.open() && forgotten.open())
+	p.wait(100 * conntable.ForgottenTime)
+	p.a.want("a connection to work after 500 days", spared.say(byServer))
+	p.fill(toLocalTask, 2)
+	p.wait(conntable.ForgottenTime - 3600)
+	p.a.want("only the older one to go", spared.say(byServer) && !forgotten.say(byServer))
+}
+
+func TestTableExpiresFlowsAndClosedConnections(t *testing.T) {
+	onEachWay(t, ways, func(p pair, w way) {
+		c, datagram := p.conn(w, 1, 1), frame{proto: 17, payload: []byte("x")}
+		p.a.want("a closed connection", c.open() && c.shut(byServer) && c.shut(byClient))
+		p.wait(conntable.TimeWait / 2)
+		p.a.want("a repeated ACK to arrive", c.send(byServer, ack, ""))
+		p.wait(conntable.TimeWait + 1)
+		p.a.wantEmpty()
+		for range 3 {
+			p.a.want("a datagram", c.carry(byClient, datagram))
+			p.wait(conntable.IdleTime * 3 / 4)
+		}
+		p.a.want("a late response", c.carry(byServer, datagram))
+		p.wait(conntable.IdleTime + 1)
+		p.a.wantEmpty()
+		p.b.wantEmpty()
+	})
+}
+
+// A server that waits in vain for the FIN of its client drops the connection without a packet.
+func TestTableTicklesServersOfVanishedClients(t *testing.T) {
+	onEachWay(t, ways[1:], func(p pair, w way) {
+		gone, healthy := p.conn(w, 1, 1), p.conn(w, 1, 2)
+		p.a.want("two connections", gone.open() && gone.shut(byServer) && healthy.open() && healthy.say(byServer))
+		for _, response := range []uint8{ack, rst} {
+			doubtful := p.wait(doubtfulSeconds).doubtful
+			p.a.want("one doubtful connection", len(doubtful) == 1)
+			tickle := parseFrame(t, doubtful[0].tickle().frame())
+			p.a.want("a tickle for it", tickle.sumOK && tickle.src == ap(gone.client) && gone.carry(byClient, tickle))
+			p.a.want("a response", gone.send(byServer, response, ""))
+		}
+		p.a.want("the other one to work", healthy.say(byClient) && healthy.send(byClient, rst, ""))
+		p.wait(conntable.TimeWait + 1)
+		p.a.wantEmpty()
+		p.b.wantEmpty()
+	})
+}
+
+func TestTableExpiresWhatServersHaveGivenUp(t *testing.T) {
+	onEachWay(t, ways, func(p pair, w way) {
+		c := p.conn(w, 1, 1)
+		p.a.want("a connection", c.open())
+		last := c.segment(byServer, fin|ack, "")
+		for range 10 {
+			p.a.want("a repeated FIN to arrive", c.carry(byServer, last))
+			p.wait(120)
+		}
+		p.wait(conntable.GivenUpTime)
+		p.a.wantEmpty()
+		p.b.wantEmpty()
+	})
+}
+
+// The table of release e07b89ce is full of closed connections, which look like half-closed ones.
+func TestTableHasRoomAfterAnUpgrade(t *testing.T) {
+	p := newPair(t)
+	all := p.fill(toLocalTask, 1)
+	quiet, halfClosed := all[0], all[1]
+	for _, c := range all[2:] {
+		c.shut(byClient)
+	}
+	p.a.pass(10)
+	halfClosed.shut(byClient)
+	for k, f := range p.a.entries() {
+		f.Tracking = conntable.Tracking{}
+		p.a.must(p.a.b.objects.Flows.Put(&k, &f))
+	}
+	p.a.must(emptyMap(p.a.b.objects.Occupancy))
+	p.a.must(emptyMap(p.a.b.objects.Uses))
+	p.wait(10)
+	p.a.want("a quarter for the newest of them", p.a.counts().Occupied() == 1+modelLimit/4 && p.a.openTCP() == 1)
+	p.a.want("the half-closed connection to work", halfClosed.say(byServer))
+	p.wait(unclearSeconds + 1)
+	p.a.want("only the open one to stay", p.a.counts().Occupied() == 1 && quiet.say(byServer))
+	p.a.want("its end", quiet.shut(byClient) && quiet.shut(byServer))
+	p.wait(conntable.TimeWait + 1)
+	p.a.wantEmpty()
+}
+
+func TestLowerLimitKeepsOpenConnections(t *testing.T) {
+	r := newOwnRig(t)
+	r.set(busyState())
+	before := r.begin(20000, 20100)
+	r.connections = 64
+	r.restart()
+	r.set(busyState())
+	before.goOn("with a limit below their number")
+}
+
+func TestTableOutlastsOnlyShortAbsencesOfBackends(t *testing.T) {
+	p := newPair(t)
+	c := p.conn(toVIP, 1, 1)
+	p.a.want("a connection", c.open())
+	p.a.set(vipState())
+	p.wait(86400)
+	p.set()
+	p.a.want("it to work when its backend is back", c.say(byClient))
+	p.a.set(vipState())
+	p.wait(86400)
+	later := p.a.b.newSweep()
+	later.now += missingSeconds + 1
+	p.a.must(later.run())
+	p.a.wantEmpty()
+}

@@ -1,0 +1,206 @@
+package ebpf
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/cilium/ebpf"
+
+	"github.com/meshd/meshd/internal/conntable"
+)
+
+const (
+	// liveSeconds is the time for which an idle connection counts as load. Idle connections cost a backend little.
+	liveSeconds = 300
+	// doubtfulSeconds is the silence after which the backend of a doubtful connection is tickled.
+	doubtfulSeconds = 10 * 60
+	// unclearSeconds is the silence after which a connection expires whose state this node cannot know.
+	unclearSeconds = 60 * 60
+	// missingSeconds is how long connections outlast their backend.
+	missingSeconds = 15 * 60
+	// One sweep removes and tickles at most so many connections.
+	maxExpired, maxDoubtful = 1 << 18, 1 << 15
+)
+
+// tracked is an entry of flows.
+type tracked struct {
+	key flowKey
+	flow
+}
+
+// sweep is one pass over the table of connections. It removes what has expired, and corrects all counts.
+type sweep struct {
+	maps  *balanceMaps
+	table conntable.Table
+	log   *slog.Logger
+	now   uint32
+	// backends has those of all services. The containers of this node are in it with only their address.
+	backends map[backendKey]bool
+	// missing says since when the other backends of connections are missing, and missingBefore what the previous sweep has found.
+	missing, missingBefore map[backendKey]uint32
+	crowded                bool
+
+	expired, unclear []tracked
+	// doubtful is a sample of the connections that their backends may have dropped, and doubts their number.
+	doubtful []tracked
+	doubts   int
+	loads    map[backendKey]int32
+	uses     useRecount
+	err      error
+}
+
+func (s *sweep) run() error {
+	if err := s.table.Recount(s.scan, s.removeExpired); err != nil {
+		return err
+	}
+	return errors.Join(s.uses.write(s.maps.Uses, s.now), s.writeLoads(), s.expirePorts(), s.expireSockets(), s.expireAffinities())
+}
+
+func (s *sweep) idle(seen uint32) int32 { return int32(s.now - seen) }
+
+func (s *sweep) scan(found *conntable.Counts, crowded bool) error {
+	s.crowded, s.loads = crowded, map[backendKey]int32{}
+	s.uses = useRecount{before: maps.Collect(all[useKey, use](s.maps.Uses, &s.err)), found: useCounts{}, removed: useCounts{}}
+	for k, f := range all[flowKey, flow](s.maps.Flows, &s.err) {
+		c := tracked{k, f}
+		if k.Direction == reverseFlow {
+			found.Add(f.Tracking)
+			s.uses.found.add(k, f)
+		} else if !k.isUDP() && f.Flags&(flowAccepted|flowClosing) == flowAccepted && s.idle(f.Seen) < liveSeconds {
+			s.loads[backendKey{Service: f.Service, Addr: f.Dst, Port: f.BackendPort}]++
+		}
+		switch {
+		case len(s.expired)+len(s.unclear) >= maxExpired:
+		case s.idle(f.Seen) > conntable.TimeWait && s.hasExpired(c):
+			s.expired = append(s.expired, c)
+		case k.Direction == reverseFlow && c.isUnclear():
+			s.unclear = append(s.unclear, c)
+		case s.isDoubtful(c):
+			s.addDoubtful(c)
+		}
+	}
+	if spared := int(s.table.Limit / 4); len(s.unclear) > spared { // after an upgrade, they could fill the table
+		slices.SortFunc(s.unclear, func(a, b tracked) int { return cmp.Compare(s.idle(a.Seen), s.idle(b.Seen)) })
+		s.expired = append(s.expired, s.unclear[spared:]...)
+	}
+	s.uses.after = maps.Collect(all[useKey, use](s.maps.Uses, &s.err))
+	return s.err
+}
+
+// hasExpired reports whether a connection may be removed. For a forward entry, that holds only if it has lost its reverse one.
+func (s *sweep) hasExpired(c tracked) bool {
+	idle, t := s.idle(c.Seen), c.Tracking
+	switch {
+	case c.key.isUDP():
+		return idle > conntable.IdleTime
+	case c.ended():
+		return idle > conntable.TimeWait
+	case c.isUnclear():
+		return idle > unclearSeconds
+	case s.hasLostBackend(c):
+		return idle > conntable.IdleTime
+	case !c.relayed() && t.Near&conntable.Fin == 0: // not all packets of the client have reached this entry
+		t.Far &^= conntable.Nothing
+	}
+	return t.Expired(idle, s.crowded)
+}
+
+// isUnclear reports whether an earlier version, on this node or on the backend's, has hidden whether a TCP connection is established.
+func (c tracked) isUnclear() bool {
+	switch {
+	case c.key.isUDP():
+		return false
+	case c.Tracking.Part() != conntable.Established: // direct server return has hidden its start or its end
+		return c.blind() && (c.Flags&flowAssured != 0 || c.Awaited == [4]byte{})
+	case c.Flags&flowClosing != 0: // it is closed or half-closed
+		return !c.Tracking.Closing()
+	}
+	return c.Flags&flowAssured == 0 && (c.Awaited != [4]byte{} || c.Flags&flowAccepted == 0 && !c.relayed())
+}
+
+// hasLostBackend reports whether the backend of a connection has been missing for long. A quiet connection survives a short absence.
+func (s *sweep) hasLostBackend(c tracked) bool {
+	k := backendKey{Addr: c.key.Src}
+	if !c.relayed() {
+		k.Service, k.Port = c.Service, c.BackendPort
+	}
+	if c.key.Direction != reverseFlow || !c.relayed() && c.Service == 0 || s.backends[k] {
+		return false
+	}
+	s.missing[k] = cmp.Or(s.missingBefore[k], s.now)
+	return s.idle(s.missing[k]) > missingSeconds || s.crowded && s.idle(s.missing[k]) > conntable.TimeWait
+}
+
+// isDoubtful reports whether the backend may have dropped a connection from outside without a packet, because its client has vanished.
+func (s *sweep) isDoubtful(c tracked) bool {
+	if c.key.Direction != reverseFlow || c.key.isUDP() || !c.fromOutside() || c.relayed() || s.idle(c.Seen) < doubtfulSeconds {
+		return false
+	}
+	return c.Tracking.Far|c.Tracking.Near != 0 || s.crowded && c.Flags&flowReturn != 0
+}
+
+func (s *sweep) addDoubtful(c tracked) {
+	s.doubts++
+	if len(s.doubtful) < maxDoubtful {
+		s.doubtful = append(s.doubtful, c)
+	} else if i := rand.IntN(s.doubts); i < maxDoubtful {
+		s.doubtful[i] = c
+	}
+}
+
+func (s *sweep) removeExpired(removed *conntable.Counts) error {
+	for _, c := range s.expired {
+		if s.removeConnection(c) && c.key.Direction == reverseFlow {
+			removed.Add(c.Tracking)
+			s.uses.removed.add(c.key, c.flow)
+		}
+		if s.err != nil {
+			break
+		}
+	}
+	return s.err
+}
+
+// removeConnection removes an expired entry with its forward entry, unless a packet has come since.
+func (s *sweep) removeConnection(c tracked) bool {
+	other := tracked{key: c.opposite(c.key)}
+	if c.relayed() || s.maps.Flows.Lookup(&other.key, &other.flow) != nil || other.opposite(other.key) != c.key {
+		return s.remove(c)
+	}
+	if c.key.Direction == forwardFlow {
+		return false
+	}
+	if s.idle(other.Seen)+1 < s.idle(c.Seen) { // earlier versions noted the client's packets only there
+		latest := c
+		latest.Seen = other.Seen
+		if !s.hasExpired(latest) {
+			return false
+		}
+	}
+	if !s.remove(c) {
+		return false
+	}
+	s.remove(other) // if a packet has changed it, the programs restore the reverse entry
+	return true
+}
+
+func (s *sweep) remove(c tracked) bool {
+	removed, err := conntable.Remove(s.maps.Flows, c.key, c.flow)
+	s.err = errors.Join(s.err, err)
+	return removed
+}
+
+// writeLoads corrects the number of connections of each backend. Connections that the backend never answered do not count.
+// Otherwise the backends of a node that was unreachable would get no new connections for minutes after its return.
+func (s *sweep) writeLoads() (err error) {
+	for k, n := range all[backendKey, int32](s.maps.Loads, &err) {
+		if n != s.loads[k] {
+			err = errors.Join(err, ignoreMissing(s.maps.Loads.Update(k, s.loads[k], ebpf.UpdateExist)))
+		}
+	}
+	return err
+}

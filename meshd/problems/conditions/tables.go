@@ -1,0 +1,32 @@
+package conditions
+
+import (
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// refusalLasts is how long a table of connections is a problem after it has refused one.
+const refusalLasts = 10 * time.Minute
+
+// lookAtTables finds the tables of connections that refuse clients, or will soon. They refuse the largest ones from 75 percent.
+func (m *monitor) lookAtTables() {
+	const beginPercent, endPercent = 70, 65
+	tables, err := m.Tables()
+	if err != nil {
+		m.add(m.had(store.TableFilling, store.TableFull)...)
+		return
+	}
+	for part, t := range tables {
+		percent := beginPercent
+		if m.was(store.TableFilling, part) {
+			percent = endPercent
+		}
+		switch {
+		case time.Since(t.RefusedAt) < refusalLasts:
+			m.add(store.Condition{Type: store.TableFull, Name: part, Total: int64(t.Limit)})
+		case 100*t.Connections > percent*t.Limit:
+			m.add(store.Condition{Type: store.TableFilling, Name: part, Total: int64(t.Limit)})
+		}
+	}
+}
