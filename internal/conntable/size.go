@@ -82,11 +82,18 @@ func (l Limit) Holding(path string, entries uint32) Limit {
 	if m.MaxEntries() <= entries*l.Capacity() {
 		return l
 	}
-	return max(l, Limit(Entries(path)/entries))
+	const direction = 37 // its offset in struct flow_key; no connection has two entries of the same direction
+	var found [2]Limit
+	Entries(path, func(key []byte) {
+		if len(key) > direction {
+			found[key[direction]&1]++
+		}
+	})
+	return max(l, max(found[0], found[1])*3/2) // with room for new ones
 }
 
-// Entries counts the entries of a pinned map with any layout. It returns zero if there is no such map.
-func Entries(path string) (n uint32) {
+// Entries counts the entries of a pinned map with any layout, or returns zero if there is none. visit may be nil.
+func Entries(path string, visit func(key []byte)) (n uint32) {
 	m, err := ebpf.LoadPinnedMap(path, nil)
 	if err != nil {
 		return 0
@@ -94,6 +101,9 @@ func Entries(path string) (n uint32) {
 	defer m.Close()
 	for key, _ := m.NextKeyBytes(nil); key != nil && n < m.MaxEntries(); key, _ = m.NextKeyBytes(key) {
 		n++
+		if visit != nil {
+			visit(key)
+		}
 	}
 	return n
 }

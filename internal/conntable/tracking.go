@@ -31,6 +31,9 @@ func (t Tracking) Closing() bool { return (t.Far|t.Near)&^Nothing != 0 }
 // Part returns the part of the table in which the connection is.
 func (t Tracking) Part() Part { return Part(t.Account / clients % parts) }
 
+// Expiring is the account for an entry that user space adds, if it will expire soon. It does not count towards the limit.
+const Expiring = uint16(Queued) * clients
+
 // Times after which a silent connection expires, in seconds.
 const (
 	// TimeWait is for closed connections, as in Linux.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cilium/ebpf/ringbuf"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -44,6 +45,7 @@ type Balancer struct {
 	reports         *ringbuf.Reader       // of Suspects, or nil
 	injector        *os.File              // a packet socket, or nil
 	missing         map[backendKey]uint32 // of the last sweep
+	sockets         conntable.ListSockets // or nil
 	stopSweeps      func()                // nil until the first Set
 }
 
@@ -249,7 +251,7 @@ func (b *Balancer) Held() (ipvs.State, error) {
 // did so: the state must be set again then.
 func (b *Balancer) growLocked(err error) bool {
 	var full *FullError
-	if !errors.As(err, &full) || !slices.Contains(growing(), full.Map) || int(b.config.backends) >= capacity(full.Map, full.Capacity) {
+	if !errors.As(err, &full) || full.Capacity >= capacity(full.Map, full.Capacity) || b.config.backends >= maxBackends {
 		return false
 	}
 	larger := b.config

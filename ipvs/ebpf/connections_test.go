@@ -2,6 +2,7 @@ package ebpf
 
 import (
 	"maps"
+	"net/netip"
 	"testing"
 
 	"github.com/meshd/meshd/internal/conntable"
@@ -199,7 +200,7 @@ func TestTableHasRoomAfterAnUpgrade(t *testing.T) {
 	p.a.must(emptyMap(p.a.b.objects.Occupancy))
 	p.a.must(emptyMap(p.a.b.objects.Uses))
 	p.wait(10)
-	p.a.want("a quarter for the newest of them", p.a.counts().Occupied() == 1+modelLimit/4 && p.a.openTCP() == 1)
+	p.a.want("no crowded table", p.a.counts().Occupied() == modelLimit*2/3 && p.a.openTCP() == 1)
 	p.a.want("the half-closed connection to work", halfClosed.say(byServer))
 	p.wait(unclearSeconds + 1)
 	p.a.want("only the open one to stay", p.a.counts().Occupied() == 1 && quiet.say(byServer))
@@ -232,4 +233,29 @@ func TestTableOutlastsOnlyShortAbsencesOfBackends(t *testing.T) {
 	later.now += missingSeconds + 1
 	p.a.must(later.run())
 	p.a.wantEmpty()
+}
+
+func TestTableAsksSocketsWhereItCannotTickle(t *testing.T) {
+	for _, w := range []way{toVIP, toOtherNode} {
+		p := newPair(t)
+		r, closer := p.a, byClient
+		if w == toOtherNode {
+			p, closer = pair{p.b, p.a}.set(), byServer // the backend's node gets the small table
+		}
+		all := p.fill(w, 1)
+		for _, c := range all {
+			r.want("a half-closed connection", c.shut(closer))
+		}
+		r.b.CheckSockets(func(_ uint32, _ netip.Addr, visit func(local, remote netip.AddrPort)) bool {
+			called, task := w.ends()
+			if w == toVIP {
+				visit(ap(all[0].client), ap(called))
+			} else {
+				visit(ap(task), ap(all[0].client))
+			}
+			return true
+		})
+		p.wait(conntable.GivenUpTime + 1)
+		r.want("only the one with a socket to stay", r.counts().Occupied() == 1 && all[0].say(1-closer))
+	}
 }

@@ -12,12 +12,11 @@
 //	node_addrs  addresses of published ports
 //	clients     the addresses of each container of this node
 //	known       network namespace -> container, learned from its first DNS query or connection
-//	sockets     what a socket asked for, and the backend that it got
-//	flows       connections, by least recent use
+//	sockets     what a UDP socket asked for, and the backend that it got; dialled: the same for TCP
+//	flows       connections; occupancy, admission and queue: their room (overlay/datapath/bpf/stage/table.h)
 //	affinities  the backend to which a client returns; unproven: the same of clients that may have forged their address
 //	groups      service -> the group of published ports with which it shares affinities
-//	usages      number of connections of each client, for fair shares (overlay/datapath/bpf/stage/table.h)
-//	replaceable connections of clients beyond their share
+//	uses        numbers of connections by client and backend, for Uses
 //	counters    connections, bytes and failures of each backend, per CPU
 //	health      consecutive failures of each backend
 //	suspects    failing backends, for Suspects
@@ -29,7 +28,8 @@
 // sockets that the programs on the cgroup root do not see are translated by packets.
 //
 // Such a connection has two entries in flows on the node of its client, or where it entered, and one on
-// its backend's node. Entries do not expire.
+// its backend's node. An established connection is never evicted: a full table refuses new ones (see Config.Connections). From the
+// first Set until Close, a goroutine removes what has expired.
 //
 // Maps and links are pinned, and the programs are referenced by the overlay's array. So the load
 // balancer works without this process. The next process adopts it, compares the maps with the desired
@@ -48,3 +48,9 @@
 //     port came through two nodes at once.
 //   - Containers that are not on the mesh network, such as those on Docker's own bridge, are not balanced.
 package ebpf
+
+// The 32-bit system headers come from where Debian puts them on amd64; nothing
+// in them depends on the processor that the programs run on.
+//
+//go:generate go tool bpf2go -cc clang-14 -strip llvm-strip-14 -target bpfel -no-global-types -cflags "-O2 -g -Wall -Werror -I/usr/include/x86_64-linux-gnu" balance bpf/balance.c
+//go:generate go tool bpf2go -cc clang-14 -strip llvm-strip-14 -target bpfel -no-global-types -cflags "-O2 -g -Wall -Werror -I/usr/include/x86_64-linux-gnu" local bpf/local.c

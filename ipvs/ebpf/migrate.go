@@ -1,6 +1,7 @@
 package ebpf
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -84,13 +85,34 @@ func migrateMap(fromPath, toPath string, spec *ebpf.MapSpec) error {
 	}
 	var failed error
 	err = oneByOne(from, func(k, v []byte) bool {
-		err := to.Update(key.of(k), value.of(v), ebpf.UpdateNoExist)
-		if !errors.Is(err, ebpf.ErrKeyExist) {
-			failed = err
+		if spec.Name == balanceMapFlows && from.KeySize() == spec.KeySize {
+			failed = migratePair(from, to, key.of(k), value.of(v), value)
+		} else {
+			failed = ifNew(to, key.of(k), value.of(v))
 		}
 		return failed == nil
 	})
 	return errors.Join(err, failed)
+}
+
+// migratePair copies an entry of flows together with the opposite one. Otherwise the two directions of a connection would pass
+// different programs for a while, and neither would see how it ends.
+func migratePair(from, to *ebpf.Map, k, v []byte, value conversion) error {
+	var c tracked
+	if to.Lookup(k, &c.flow) == nil {
+		return nil
+	}
+	_, keyErr := binary.Decode(k, binary.NativeEndian, &c.key)
+	_, valueErr := binary.Decode(v, binary.NativeEndian, &c.flow)
+	otherKey := c.opposite(c.key)
+	other, err := from.LookupBytes(&otherKey)
+	switch {
+	case other == nil:
+		return errors.Join(keyErr, valueErr, err, ifNew(to, k, v))
+	case c.key.Direction == forwardFlow: // the reverse entry comes first, or the programs would restore it
+		return errors.Join(ifNew(to, &otherKey, value.of(other)), ifNew(to, k, v))
+	}
+	return errors.Join(ifNew(to, k, v), ifNew(to, &otherKey, value.of(other)))
 }
 
 // conversion converts keys or values of another layout.

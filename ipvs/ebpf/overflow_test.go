@@ -1,16 +1,18 @@
 package ebpf
 
 import (
-	"fmt"
+	"errors"
 	"net"
 	"net/netip"
 	"testing"
 	"time"
 
 	"github.com/cilium/ebpf"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // The tests here show what clients see when a map has to hold twice as much as it can.
@@ -27,7 +29,10 @@ func (r *rig) overflow(m *ebpf.Map) {
 	}
 	for i := range 2 * m.MaxEntries() {
 		putNative(key, 1<<30+i)
-		if err := m.Put(key, value); i < m.MaxEntries() {
+		err := m.Put(key, value)
+		if errors.Is(err, unix.ENOMEM) { // the kernel refills its pools in the background
+			eventually.True(r.t, "the kernel has memory", func() bool { return !errors.Is(m.Put(key, value), unix.ENOMEM) })
+		} else if !errors.Is(err, unix.E2BIG) {
 			r.must(err)
 		}
 	}
@@ -75,23 +80,19 @@ func TestOverflowOfAffinitiesKeepsClientsWithTheirBackends(t *testing.T) {
 
 func TestOverflowOfChangedPortsRefusesOnlyNewConnections(t *testing.T) {
 	const nodeC = "192.0.2.3"
-	r := newRigOf(t, ModeAuto, 1<<17)
+	const late = "198.51.100.8:1"
+	r := newRig(t)
 	r.set(publishedState(nodeB, ipvs.TCP, backend(task)))
-	size, seenAs := int(r.b.objects.Entered.MaxEntries()), map[string]string{}
-	for i := range 2 * size {
-		from := fmt.Sprintf("100.64.%d.%d:1", i>>8, i&255)
-		is(t, "through A", r.tunnel(mesh, nodeA, tcp(from, task, syn)), tunnelled, from, task)
-		if got := r.tunnel(mesh, nodeC, tcp(from, task, syn)); got.code != dropped {
-			seenAs[from] = got.src.String()
-		}
-	}
-	if table, err := r.b.Table(); err != nil || len(seenAs) != size || int(table.Refused) != size {
-		t.Fatalf("want %d connections and as many refusals, got %d and %+v, %v", size, len(seenAs), table, err)
+	r.tunnel(mesh, nodeA, tcp(client, task, syn))
+	changed := r.tunnel(mesh, nodeC, tcp(client, task, syn)).src.String()
+	r.overflow(r.b.objects.Entered)
+	is(t, "with its own port", r.tunnel(mesh, nodeA, tcp(late, task, syn)), tunnelled, late, task)
+	got := r.tunnel(mesh, nodeC, tcp(late, task, syn))
+	if table, err := r.b.Table(); err != nil || got.code != dropped || table.Refused != 1 || table.Connections != 3 {
+		t.Fatalf("want a counted refusal, got %v and %+v, %v", got, table, err)
 	}
 	r.sweep()
-	for from, seen := range seenAs {
-		is(t, "through C", r.tunnel(mesh, nodeC, tcp(from, task, ack)), tunnelled, seen, task)
-	}
+	is(t, "with a changed port", r.tunnel(mesh, nodeC, tcp(client, task, ack)), tunnelled, changed, task)
 	r.pass(conntable.IdleTime + 1)
 	r.sweep()
 	if key, err := r.b.objects.Entered.NextKeyBytes(nil); key != nil || err != nil {

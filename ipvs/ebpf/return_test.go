@@ -118,3 +118,16 @@ func TestDirectReturnCausesNoSuspects(t *testing.T) {
 		t.Errorf("%d connections timed out", n)
 	}
 }
+
+// Nodes up to e07b89ce translate the SYN|ACK themselves, and would return a FIN or reset past the entry node.
+func TestDirectReturnOnlyIfTheEndIsSeen(t *testing.T) {
+	for from, want := range map[string]bool{task: true, nodeA + ":8080": false} {
+		r := newRig(t)
+		r.set(returnState(nodeA, ipvs.TCP, backend(task)))
+		r.underlay(tcp(client, nodeA+":8080", syn))
+		r.tunnel(mesh, nodeB, tcp(from, client, syn|ack))
+		if got := noteOf(r.underlay(tcp(client, nodeA+":8080", ack))) != [4]byte{}; got != want {
+			t.Errorf("after a SYN|ACK from %s, direct return is %v", from, got)
+		}
+	}
+}

@@ -42,6 +42,7 @@ type sweep struct {
 	backends map[backendKey]bool
 	// missing says since when the other backends of connections are missing, and missingBefore what the previous sweep has found.
 	missing, missingBefore map[backendKey]uint32
+	sockets                conntable.Sockets
 	crowded                bool
 
 	expired, unclear []tracked
@@ -83,12 +84,22 @@ func (s *sweep) scan(found *conntable.Counts, crowded bool) error {
 			s.addDoubtful(c)
 		}
 	}
-	if spared := int(s.table.Limit / 4); len(s.unclear) > spared { // after an upgrade, they could fill the table
+	limit, others := int(s.table.Limit), found.Occupied()-len(s.unclear)-reverses(s.expired)
+	if spared := max(limit*2/3-others, limit/4); len(s.unclear) > spared { // after an upgrade, they could fill the table
 		slices.SortFunc(s.unclear, func(a, b tracked) int { return cmp.Compare(s.idle(a.Seen), s.idle(b.Seen)) })
 		s.expired = append(s.expired, s.unclear[spared:]...)
 	}
 	s.uses.after = maps.Collect(all[useKey, use](s.maps.Uses, &s.err))
 	return s.err
+}
+
+func reverses(entries []tracked) (n int) {
+	for _, c := range entries {
+		if c.key.Direction == reverseFlow {
+			n++
+		}
+	}
+	return n
 }
 
 // hasExpired reports whether a connection may be removed. For a forward entry, that holds only if it has lost its reverse one.
@@ -101,7 +112,7 @@ func (s *sweep) hasExpired(c tracked) bool {
 		return idle > conntable.TimeWait
 	case c.isUnclear():
 		return idle > unclearSeconds
-	case s.hasLostBackend(c):
+	case s.hasLostBackend(c), s.hasLostSocket(c):
 		return idle > conntable.IdleTime
 	case !c.relayed() && t.Near&conntable.Fin == 0: // not all packets of the client have reached this entry
 		t.Far &^= conntable.Nothing
@@ -109,13 +120,11 @@ func (s *sweep) hasExpired(c tracked) bool {
 	return t.Expired(idle, s.crowded)
 }
 
-// isUnclear reports whether an earlier version, on this node or on the backend's, has hidden whether a TCP connection is established.
+// isUnclear reports whether an earlier version has left a TCP connection that may or may not be established.
 func (c tracked) isUnclear() bool {
 	switch {
-	case c.key.isUDP():
+	case c.key.isUDP(), c.Tracking.Part() != conntable.Established:
 		return false
-	case c.Tracking.Part() != conntable.Established: // direct server return has hidden its start or its end
-		return c.blind() && (c.Flags&flowAssured != 0 || c.Awaited == [4]byte{})
 	case c.Flags&flowClosing != 0: // it is closed or half-closed
 		return !c.Tracking.Closing()
 	}
@@ -133,6 +142,17 @@ func (s *sweep) hasLostBackend(c tracked) bool {
 	}
 	s.missing[k] = cmp.Or(s.missingBefore[k], s.now)
 	return s.idle(s.missing[k]) > missingSeconds || s.crowded && s.idle(s.missing[k]) > conntable.TimeWait
+}
+
+// hasLostSocket reports whether a container of this node has dropped a connection that this node cannot tickle.
+func (s *sweep) hasLostSocket(c tracked) bool {
+	at := c.key
+	if c.Flags&flowIngress == 0 { // the client is here
+		at = c.opposite(c.key)
+	} else if !c.relayed() {
+		return false
+	}
+	return s.sockets.Dropped(c.Tracking, s.idle(c.Seen), at.VNI, at.Src.with(at.Sport), at.Dst.with(at.Dport))
 }
 
 // isDoubtful reports whether the backend may have dropped a connection from outside without a packet, because its client has vanished.

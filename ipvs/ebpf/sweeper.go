@@ -3,11 +3,20 @@ package ebpf
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"time"
 
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/internal/tick"
 )
+
+// CheckSockets lets a table that fills up remove half-closed connections that no longer exist. list visits the TCP connections of
+// a container of this node, and reports whether it could.
+func (b *Balancer) CheckSockets(list func(vni uint32, container netip.Addr, visit func(local, remote netip.AddrPort)) bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.sockets = list
+}
 
 // startSweepsLocked starts the goroutine that removes expired entries. Close ends it.
 func (b *Balancer) startSweepsLocked() {
@@ -63,7 +72,7 @@ func (b *Balancer) newSweep() *sweep {
 	}
 	s := &sweep{maps: &b.objects.balanceMaps, table: b.connectionsLocked(), log: b.config.Logger, now: conntable.Now()}
 	s.backends, s.missing, s.missingBefore = map[backendKey]bool{}, map[backendKey]uint32{}, b.missing
-	b.missing = s.missing
+	b.missing, s.sockets = s.missing, s.table.Sockets(b.sockets)
 	for k := range all[backendKey, uint32](s.maps.Backends, &s.err) {
 		s.backends[k] = true
 	}

@@ -73,7 +73,6 @@ const (
 	flowAssured   = 2048
 	flowShared    = 8192
 	flowHeld      = 16384
-	flowWatched   = 32768
 
 	flowOrigin = flowIngress | flowFromLo | flowContainer
 )
@@ -90,10 +89,8 @@ func (f flow) fromOutside() bool { return f.Flags&flowOrigin == flowIngress }
 // relayed reports whether the connection has entered at another node. It then has no forward entry here.
 func (f flow) relayed() bool { return f.Entry != addr{} }
 
-// ended, blind and open are has_ended, is_blind and is_open of the programs, for a reverse entry.
+// ended and open are has_ended and is_open of the programs, for a reverse entry.
 func (f flow) ended() bool { return f.Flags&flowReset != 0 || f.Tracking.Closed() }
-
-func (f flow) blind() bool { return f.Service != 0 && f.Flags&(flowReturn|flowWatched) == flowReturn }
 
 func (f flow) open(k flowKey) bool {
 	if k.isUDP() {
@@ -102,5 +99,5 @@ func (f flow) open(k flowKey) bool {
 	if f.Flags&flowAssured == 0 || f.ended() || f.Tracking.Near&conntable.Fin != 0 {
 		return false
 	}
-	return f.Flags&flowClosing == 0 || f.Tracking.Closing() && !f.blind()
+	return f.Flags&flowClosing == 0 || f.Tracking.Closing()
 }

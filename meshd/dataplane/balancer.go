@@ -78,6 +78,9 @@ func OpenBalancer(cfg BalancerConfig, o *overlay.Overlay, path Datapath) (*Balan
 			Mode: cfg.Mode, NoSockets: b.layers.Leads, Admit: path.Admit, Connections: cfg.Connections,
 		})
 	}
+	if e, ok := b.edgeBalancer.(*ebpf.Balancer); ok && err == nil {
+		e.CheckSockets(socketsOf(o))
+	}
 	b.layers.Node = b.edgeBalancer
 	return b, err
 }

@@ -54,6 +54,7 @@ func (cfg KernelConfig) newPolicy(o *overlay.Overlay, path Datapath, files *poli
 		c.Filter, c.Watch, supported = table.Wrap(policyfilter.New(plan.ResolverPort)), policyfilter.Watch, policyfilter.CanEnforce
 	} else {
 		p.programs = ebpf.New(o, conntable.Limit(cfg.Balancer.Connections))
+		p.programs.Sockets = socketsOf(o)
 		c.Filter = table.Wrap(p.programs)
 	}
 	c.Inherited = func() bool { return !driverChanges(o, path.Driver) && (p.programs == nil || p.programs.Inherited()) }

@@ -68,6 +68,8 @@ __noinline int evict(struct flow_key *k)
 
 	if (!s || !k)
 		return 0;
+	s->victim = *k;
+	k = &s->victim;
 	f = bpf_map_lookup_elem(&flows, k);
 	if (!f)
 		return 0;
@@ -84,18 +86,32 @@ __noinline int evict(struct flow_key *k)
 	return 0;
 }
 
-/* add_back adds s->back as the REVERSE entry k of a new connection. It returns an error like add_connection. */
-__noinline int add_back(struct flow_key *k)
+/* add_back adds the REVERSE entry s->other, s->back of a new connection. It returns an error like add_connection. */
+__noinline int add_back(void)
 {
 	struct scratch *s = get_scratch();
 	int err;
 
-	if (!s || !k)
+	if (!s)
 		return -1;
-	err = add_connection(k, &s->back, client_of(k, &s->back), from_outside(s->back.flags));
+	err = add_connection(&s->other, &s->back, client_of(&s->other, &s->back), from_outside(s->back.flags));
 	if (!err)
-		count_use(k, &s->back, 1, k->proto == IPPROTO_UDP);
+		count_use(&s->other, &s->back, 1, s->other.proto == IPPROTO_UDP);
 	return err == -EEXIST ? 0 : err; /* another processor has had a packet of the same connection */
+}
+
+/* try_port makes room for the REVERSE entry s->other. If its ports are taken, it notes them in s->ended, and returns non-zero. */
+__noinline int try_port(void)
+{
+	struct scratch *s = get_scratch();
+	struct flow *taken = s ? bpf_map_lookup_elem(&flows, &s->other) : NULL;
+
+	if (!taken)
+		return 0;
+	if (ports_free(taken, s->other.proto) || is_back_of(taken, s))
+		return evict(&s->other);
+	longest_ended(&s->ended, taken, s->other.dport);
+	return -1;
 }
 
 /*
@@ -105,22 +121,17 @@ __noinline int add_back(struct flow_key *k)
 __noinline int find_port(void)
 {
 	struct scratch *s = get_scratch();
-	struct ended ended = {};
 
 	if (!s)
 		return -1;
+	s->ended.port = 0;
 	for (int i = 0; i < PORT_TRIES; i++) {
-		struct flow *taken = bpf_map_lookup_elem(&flows, &s->other);
-
-		if (!taken)
+		if (!try_port())
 			return 0;
-		if (ports_free(taken, s->other.proto) || is_back_of(taken, s))
-			return evict(&s->other);
-		longest_ended(&ended, taken, s->other.dport);
 		s->other.dport = random_port();
 	}
-	s->other.dport = ended.port;
-	return ended.port ? evict(&s->other) : -1;
+	s->other.dport = s->ended.port;
+	return s->ended.port ? evict(&s->other) : -1;
 }
 
 /* add_front adds the FORWARD entry s->key, s->flow that belongs to s->other. */
@@ -149,7 +160,7 @@ static __always_inline int keep(struct scratch *s)
 	back_of(s);
 	if (find_port())
 		return -1;
-	err = add_back(&s->other);
+	err = add_back();
 	return err ? err : add_front();
 }
 

@@ -15,6 +15,12 @@
 #define PORT_TRIES 32
 #define PORT_LOWEST 1024
 
+/* The port of a closed connection, to be used if no port is free. The backend may still be in TIME-WAIT. */
+struct ended {
+	__be16 port;
+	__u32 seen;
+};
+
 /* Data that does not fit on the stack. Programs on ingress do not interrupt each other. */
 struct scratch {
 	struct packet p;
@@ -24,8 +30,10 @@ struct scratch {
 	struct flow back;
 	struct entered_key entered;
 	struct flow_key front;   /* see front_of */
-	struct flow evicted;     /* see evict */
+	struct flow_key victim;  /* see evict */
+	struct flow evicted;     /* ... */
 	struct entered_key left; /* ... */
+	struct ended ended;      /* see find_port */
 	struct queued newest, oldest;
 	struct use_key use;
 	struct use unused;         /* always zero */
@@ -104,12 +112,6 @@ static __always_inline int has_ended(const struct flow *f)
 	return f->flags & FLOW_RESET || is_closed(&f->tracking);
 }
 
-/* is_blind reports whether this node will miss the backend's FIN, which nodes of earlier versions return directly. */
-static __always_inline int is_blind(const struct flow *f)
-{
-	return f->service && (f->flags & (FLOW_RETURN | FLOW_WATCHED)) == FLOW_RETURN;
-}
-
 /*
  * ports_free reports whether another connection may use the ports of a flow. A closed TCP connection keeps them
  * while the backend may be in TIME-WAIT. The backend then ignores a SYN from the same ports
@@ -124,12 +126,6 @@ static __always_inline int ports_free(const struct flow *f, __u8 proto)
 		return f->flags & FLOW_CLOSING || idle > IDLE_SECONDS;
 	return f->flags & FLOW_RESET || (has_ended(f) && idle > TIME_WAIT_SECONDS);
 }
-
-/* The port of a closed connection, to be used if no port is free. The backend may still be in TIME-WAIT. */
-struct ended {
-	__be16 port;
-	__u32 seen;
-};
 
 /* longest_ended keeps in best the connection that was closed first. Live connections are not considered. */
 static __always_inline void longest_ended(struct ended *best, const struct flow *f, __be16 port)

@@ -5,8 +5,9 @@
 
 #include "entries.h"
 
-#define FLOW_STATE (FLOW_ASSURED | FLOW_CLOSING | FLOW_RESET) /* the flags that follow from the REVERSE entry */
-#define DATA_WINDOW (1 << 20)                                 /* how much of a client's data may be missing, see note_client */
+#define FLOW_STATE (FLOW_ASSURED | FLOW_CLOSING | FLOW_RESET)
+#define FLOW_COPIED (FLOW_STATE | FLOW_WATCHED) /* from the REVERSE entry to the FORWARD one */
+#define DATA_WINDOW (1 << 20)                   /* how much of a client's data may be missing, see note_client */
 
 /* prove notes that a client of a service receives what is sent to its address. f is the REVERSE entry s->other. */
 __noinline int prove(struct flow *f)
@@ -112,7 +113,7 @@ __noinline int update_front(struct flow *back)
 		return 0;
 	if ((front->flags ^ back->flags) & FLOW_CLOSING)
 		count_load(s, front, back->flags & FLOW_CLOSING ? -1 : 1);
-	front->flags = (front->flags & ~FLOW_STATE) | (back->flags & FLOW_STATE);
+	front->flags = (front->flags & ~FLOW_COPIED) | (back->flags & FLOW_COPIED);
 	return 0;
 }
 
@@ -136,7 +137,7 @@ __noinline int advance(struct flow *f, __u32 from)
 	opened += is_open(&s->other, f);
 	if (opened)
 		count_use(&s->other, f, 0, opened);
-	if ((was ^ f->flags) & FLOW_STATE)
+	if ((was ^ f->flags) & FLOW_COPIED)
 		update_front(f);
 	return 0;
 }
@@ -144,7 +145,7 @@ __noinline int advance(struct flow *f, __u32 from)
 /* place moves the TCP connection s->other to the part of the table that its state calls for. */
 static __always_inline void place(struct scratch *s, struct flow *f)
 {
-	if (has_ended(f) || (is_blind(f) && f->tracking.sent[FAR] & SENT_FIN))
+	if (has_ended(f))
 		retire(&s->other, f);
 	else if (f->flags & FLOW_ASSURED && PART_OF(f->tracking.account) != ESTABLISHED)
 		change_account(f, ACCOUNT(ESTABLISHED, client_of(&s->other, f)));

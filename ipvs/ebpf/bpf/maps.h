@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0 */
 /*
  * The maps of the load balancer. They are pinned by name in a directory for their layout (layoutVersion in ../directory.go).
- * The loader changes many of their sizes (../sizes.go).
+ * The loader changes many of their sizes (../config.go).
  */
 #ifndef MESH_IPVS_MAPS_H
 #define MESH_IPVS_MAPS_H
@@ -189,6 +189,7 @@ struct {
 	PINNED;
 } sockets SEC(".maps");
 
+/* Allocating per-CPU memory fails in a burst of thousands of new backends. Their next connections then start the counts. */
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_HASH);
 	__uint(max_entries, 1 << 20);

@@ -75,7 +75,7 @@ static __always_inline enum entry arrive(struct __sk_buff *skb, struct scratch *
 	s->back.seen = now();
 	if (find_port())
 		return not_noted(DROP_NO_ENTRY);
-	err = add_back(&s->other);
+	err = add_back();
 	if (!err && s->other.dport != s->p.sport) {
 		err = add_entry(&entered, &s->entered, &s->other.dport, BPF_ANY);
 		if (err)

@@ -23,7 +23,7 @@ static __always_inline int is_open(const struct flow_key *k, const struct flow *
 		return 1;
 	if (!(f->flags & FLOW_ASSURED) || has_ended(f) || f->tracking.sent[NEAR] & SENT_FIN)
 		return 0;
-	return !(f->flags & FLOW_CLOSING) || (is_closing(&f->tracking) && !is_blind(f));
+	return !(f->flags & FLOW_CLOSING) || is_closing(&f->tracking);
 }
 
 static __always_inline struct use *use_of(struct scratch *s, const struct flow_key *k, const struct flow *f)

@@ -32,7 +32,9 @@ func (m *Meter) readConnections(exact bool) error {
 		m.addUse(u)
 	}
 	for _, s := range m.services {
-		s.dead = min(s.dead, s.counted)
+		if s.dead > 0 { // if the count has fallen, it may have lost the dead ones
+			s.dead = max(min(s.dead, s.counted-s.open), 0)
+		}
 		s.open = s.counted - s.dead
 	}
 	if exact || m.scanIsDue() {

@@ -57,7 +57,7 @@ func (f *Filter) End(connections []policy.Connection) error {
 	for _, c := range connections {
 		var err error
 		if c.Protocol == policy.TCP {
-			err = f.kernel.flows.Put(keyOf(c), flow{Flags: flowEnded, Seen: now})
+			err = f.kernel.flows.Put(keyOf(c), flow{Flags: flowEnded, Seen: now, Tracking: conntable.Tracking{Account: conntable.Expiring}})
 		} else {
 			err = f.kernel.flows.Delete(keyOf(c))
 		}

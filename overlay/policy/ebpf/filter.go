@@ -26,6 +26,9 @@ type Pipeline interface {
 
 // Filter implements policy.Filter. Set also removes expired connections, so it should be called about every ten seconds.
 type Filter struct {
+	// Sockets is optional. Set it before the first call of a method.
+	Sockets conntable.ListSockets
+
 	pipeline Pipeline
 	spec     func() (*ebpf.CollectionSpec, error)
 	// kernel is nil while there is no policy.

@@ -130,6 +130,7 @@ func TestRestart(t *testing.T) {
 	r.must(r.load())
 	check("while the limit changes")
 	r.Close()
+	r.limit /= 2
 	r.allow("none", "db")
 	check("with another limit")
 	r.Close()

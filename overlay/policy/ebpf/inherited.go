@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/cilium/ebpf"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/overlay/datapath"
@@ -34,6 +35,9 @@ func (v flowV1) upgraded() flow {
 	t.Far, t.Near = sent(v.In.State, v.Out.State), sent(v.Out.State, v.In.State)
 	if v.Flags&closing != 0 {
 		t.Far |= conntable.LikelyReset
+	}
+	if t.Closed() || v.Flags&flowAssured == 0 {
+		t.Account = conntable.Expiring
 	}
 	awaited := cmp.Or(v.Out.Awaited, v.In.Awaited)
 	return flow{Flags: v.Flags&^closing | flag(awaited != 0, flowAccepted), Seen: v.Seen, Awaited: awaited, Tracking: t}
@@ -74,7 +78,9 @@ func (k *kernel) takeOver(dir string, install func() error) error {
 	if err := install(); err != nil {
 		return err
 	}
-	_, err = k.copyFlows(former, copied)
+	if _, err = k.copyFlows(former, copied); err == nil && k.lost > 0 {
+		err = fmt.Errorf("%d connections under network policy were lost, because they exceed --max-connections", k.lost)
+	}
 	return errors.Join(err, migrating.Set(uint32(0)), os.Remove(filepath.Join(dir, formerFlows)))
 }
 
@@ -86,7 +92,7 @@ func (k *kernel) copyFlows(former *ebpf.Map, before map[flowKey]flow) (map[flowK
 	}
 	flows := k.objects.Maps[policyMapFlows]
 	for key, v := range before {
-		if is, exists := now[key]; !exists || is.Flags != v.Flags {
+		if is, exists := now[key]; !exists || is != v {
 			delete(before, key)
 			if _, err := conntable.Remove(flows, key, v); err != nil {
 				return nil, err
@@ -97,7 +103,14 @@ func (k *kernel) copyFlows(former *ebpf.Map, before map[flowKey]flow) (map[flowK
 		if _, copied := before[key]; copied {
 			continue
 		}
-		if err := flows.Update(&key, &v, ebpf.UpdateNoExist); err != nil && !errors.Is(err, ebpf.ErrKeyExist) {
+		flags := ebpf.UpdateNoExist
+		if before == nil && v.Flags&flowEnded == 0 { // Track can only have guessed the state
+			flags = ebpf.UpdateAny
+		}
+		err := flows.Update(&key, &v, flags)
+		if errors.Is(err, unix.E2BIG) { // new rules must apply nevertheless
+			k.lost++
+		} else if err != nil && !errors.Is(err, ebpf.ErrKeyExist) {
 			return nil, fmt.Errorf("copy former connections: %w", err)
 		}
 	}

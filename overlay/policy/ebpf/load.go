@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/features"
@@ -29,6 +30,7 @@ type kernel struct {
 	generation uint32
 	flows      datapath.Table[flowKey, flow]
 	table      conntable.Table
+	lost       int // connections of a former table that did not fit
 	events     datapath.Table[event, uint64]
 	tally      datapath.Table[uint32, tally]
 }
@@ -76,6 +78,8 @@ func unpinIncompatible(spec *ebpf.CollectionSpec, dir string) error {
 	if err != nil {
 		return err
 	}
+	// If an earlier process has ended before takeOver, the programs still use the former table.
+	unfinished := slices.ContainsFunc(pins, func(pin os.DirEntry) bool { return pin.Name() == formerFlows })
 	for _, pin := range pins {
 		path := filepath.Join(dir, pin.Name())
 		m, err := ebpf.LoadPinnedMap(path, nil)
@@ -84,7 +88,7 @@ func unpinIncompatible(spec *ebpf.CollectionSpec, dir string) error {
 		}
 		switch want := spec.Maps[pin.Name()]; {
 		case pin.Name() == formerFlows, want != nil && want.Compatible(m) == nil:
-		case pin.Name() == policyMapFlows && readable(m):
+		case pin.Name() == policyMapFlows && readable(m) && !unfinished:
 			err = os.Rename(path, filepath.Join(dir, formerFlows))
 		default:
 			err = m.Unpin()

@@ -124,7 +124,7 @@ func (r *rig) connect(p packet) {
 
 func (r *rig) wantTracked(n int) {
 	r.t.Helper()
-	r.must(r.kernel.sweep())
+	r.must(r.kernel.sweep(r.Sockets))
 	connections, err := r.Connections()
 	r.must(err)
 	if len(connections) != n {

@@ -18,18 +18,19 @@ func (f *Filter) sweepIfDue() error {
 		return nil
 	}
 	began := time.Now()
-	err := f.kernel.sweep()
+	err := f.kernel.sweep(f.Sockets)
 	f.schedule = conntable.Swept(began)
 	return err
 }
 
 // sweep removes the connections that have expired, and corrects the counts.
-func (k *kernel) sweep() error {
-	now, stale := seconds(), map[flowKey]flow{}
+func (k *kernel) sweep(list conntable.ListSockets) error {
+	now, stale, sockets := seconds(), map[flowKey]flow{}, k.table.Sockets(list)
 	scan := func(found *conntable.Counts, crowded bool) error {
 		return k.flows.Each(func(key flowKey, v flow) {
 			found.Add(v.Tracking)
-			if expired(key, v, now, crowded) {
+			c := key.connection(false)
+			if expired(key, v, now, crowded) || sockets.Dropped(v.Tracking, int32(now-v.Seen), c.VNI, c.Source, c.Destination) {
 				stale[key] = v
 			}
 		})

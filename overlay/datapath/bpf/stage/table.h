@@ -75,7 +75,7 @@ struct {
 	PINNED;
 } queue SEC(".maps");
 
-/* evict removes all entries of the connection k, and counts that. */
+/* evict removes all entries of the connection k, and counts that. It must copy k: Linux 6.1 takes no argument as the key of a map. */
 __noinline int evict(struct flow_key *k);
 
 static __always_inline void *only_entry(void *array)

@@ -79,13 +79,18 @@ static __always_inline __u32 client_of(const struct flow_key *k, const struct fl
 
 __noinline int evict(struct flow_key *k)
 {
-	struct flow *f = k ? bpf_map_lookup_elem(&flows, k) : NULL;
+	struct flow_key key;
+	struct flow *f;
 	__u32 account;
 
+	if (!k)
+		return 0;
+	key = *k;
+	f = bpf_map_lookup_elem(&flows, &key);
 	if (!f)
 		return 0;
 	account = f->tracking.account;
-	if (!bpf_map_delete_elem(&flows, k))
+	if (!bpf_map_delete_elem(&flows, &key))
 		count_connection(account, -1);
 	return 0;
 }
