@@ -153,6 +153,9 @@ func (c *clusterView) checkStale(m protocol.Message, now time.Time, timeout time
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if m.Tasks == nil || m.Tasks.Index == 0 {
+		for _, n := range m.Networks { // a node without tasks still balances connections
+			c.index = max(c.index, n.Revision)
+		}
 		return c.index, false
 	}
 	if !m.Tasks.Full || m.Tasks.Index >= c.index {

@@ -196,6 +196,18 @@ func TestRejectStaleAssignments(t *testing.T) {
 	})
 }
 
+func TestRejectStaleNetworks(t *testing.T) {
+	r := newRig(t)
+	r.cfg.StaleTimeout = time.Hour
+	r.start()
+	first, stale := full(), full()
+	first.Tasks.Index, stale.Tasks.Index = 10, 15
+	r.send(first)
+	r.send(protocol.Message{Networks: []protocol.NetworkChange{{Network: protocol.Network{ID: "n1", Revision: 20}}}})
+	r.send(stale)
+	r.waitFor("another session", func() bool { return strings.Count(strings.Join(r.log.All(), ","), "session ") > 1 })
+}
+
 func TestResendMissedStatus(t *testing.T) {
 	r := newRig(t)
 	r.start()

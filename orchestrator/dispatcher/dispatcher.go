@@ -63,6 +63,8 @@ type Dispatcher struct {
 
 	// ready is closed when the dispatcher watches the store.
 	ready chan struct{}
+	// replayed is set when a Barrier has succeeded.
+	replayed atomic.Bool
 
 	mu       sync.Mutex
 	stopped  bool

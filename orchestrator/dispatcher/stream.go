@@ -87,6 +87,7 @@ func (d *Dispatcher) admit(ctx context.Context, node string) error {
 		return ctx.Err()
 	}
 	if d.cfg.Store.AwaitNode(ctx, node) {
+		d.awaitReplay(ctx)
 		return nil
 	}
 	err := rpc.UnknownNode(node)
@@ -96,6 +97,20 @@ func (d *Dispatcher) admit(ctx context.Context, node string) error {
 		}
 	})
 	return err
+}
+
+// awaitReplay waits until the store has been up to date once. A manager that has just started passes through past states, and a node
+// that applied one would cut the connections to all later services. Without a quorum, only the node can tell that a state is past.
+func (d *Dispatcher) awaitReplay(ctx context.Context) {
+	const patience = 3 * time.Second // a node waits five for its first message
+	if d.cfg.Barrier == nil || d.replayed.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if d.cfg.Barrier(ctx) == nil {
+		d.replayed.Store(true)
+	}
 }
 
 // stream sends the full state and then changes. It merges changes that follow each other quickly into one message.
