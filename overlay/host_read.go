@@ -166,7 +166,7 @@ func (k *linuxKernel) learnMAC(n link.Neighbour, mac [6]byte) {
 
 func (k *linuxKernel) read(host *hostInfo) (object.Set, error) {
 	current, err := k.Read(host.hookDevices(), func(alias string) (string, bool) {
-		a, ok := decodeAlias(alias)
+		a, ok := k.attachmentIn(alias)
 		return a.ID, ok
 	})
 	if err == nil && !host.keepFirewall {

@@ -84,6 +84,10 @@ func openKernel(cfg Config) (*linuxKernel, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := netlink.FollowDevices(); err != nil {
+		netlink.Close()
+		return nil, err
+	}
 	k := &linuxKernel{cfg: cfg, Kernel: object.NewKernel(netlink, cfg.Logger, cfg.NoTCX)}
 	if cfg.Driver == DriverBridge {
 		return k, nil

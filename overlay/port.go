@@ -101,17 +101,21 @@ func (k *linuxKernel) portsOf(devices map[int]link.Device) []port {
 		if !d.IsHost() {
 			continue
 		}
-		a, ok := k.aliases[d.Alias]
-		if !ok {
-			a, ok = decodeAlias(d.Alias)
-		}
-		if ok {
+		if a, ok := k.attachmentIn(d.Alias); ok {
 			aliases[d.Alias] = a
 			out = append(out, port{Attachment: a, ifindex: d.Index, unused: names[link.PeerName(a.ID)], nsid: d.NetNsID, filtered: k.filtered})
 		}
 	}
 	slices.SortFunc(out, func(a, b port) int { return strings.Compare(a.ID, b.ID) })
 	return out
+}
+
+// attachmentIn is like decodeAlias, but faster for the aliases of the last listing.
+func (k *linuxKernel) attachmentIn(alias string) (Attachment, bool) {
+	if a, ok := k.aliases[alias]; ok {
+		return a, true
+	}
+	return decodeAlias(alias)
 }
 
 func (k *linuxKernel) addPort(a Attachment, mtu int) error {

@@ -1,4 +1,5 @@
-// Package proc starts processes that outlive the daemon, and identifies the process at the other end of a unix socket.
+// Package proc starts processes that outlive the daemon, identifies the process at the other end of a unix socket, and reads the
+// kernel's files about processes.
 package proc
 
 import (

@@ -19,8 +19,8 @@ import (
 
 const savedFile = "assignments.json"
 
-// saveInterval is the minimum time between writes.
-const saveInterval = 250 * time.Millisecond
+// The pause after a write grows with the file, so that saving takes the same part of a processor however many tasks a node has.
+const minSavePause, savePausePerTask, maxSavePause = 250 * time.Millisecond, 20 * time.Millisecond, 5 * time.Second
 
 // saved is the content of the file of assignments. With it a new agent continues the tasks of
 // the earlier one until a manager sends the current assignments.
@@ -105,12 +105,13 @@ func (a *Agent) runSaver(ctx context.Context) error {
 			return ctx.Err()
 		case <-a.saves:
 		}
-		a.write()
-		tick.Sleep(ctx, saveInterval)
+		tasks := a.write()
+		tick.Sleep(ctx, min(max(time.Duration(tasks)*savePausePerTask, minSavePause), maxSavePause))
 	}
 }
 
-func (a *Agent) write() {
+// write saves the assignments, and returns their number.
+func (a *Agent) write() int {
 	assignments, index := a.cluster.assignments()
 	a.mu.Lock()
 	for i := range assignments {
@@ -122,4 +123,5 @@ func (a *Agent) write() {
 	if err := store(a.cfg.StateDir, index, assignments); err != nil {
 		a.log.Error("cannot save assignments", "error", err)
 	}
+	return len(assignments)
 }

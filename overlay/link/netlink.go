@@ -32,6 +32,8 @@ type Netlink struct {
 	h *netlink.Handle
 	// frames is a packet socket for sending only, or -1.
 	frames int
+	// follower is nil before FollowDevices.
+	follower *follower
 
 	mu sync.Mutex
 	// members has the path of a process's namespace in /proc by the namespace's number, as of the last search.
@@ -70,6 +72,9 @@ func OpenWithoutFrames() (*Netlink, error) {
 // Close closes the sockets.
 func (c *Netlink) Close() {
 	c.h.Close()
+	if c.follower != nil {
+		_ = unix.Close(c.follower.socket)
+	}
 	if c.frames >= 0 {
 		_ = unix.Close(c.frames)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -191,19 +192,22 @@ type HostRoute struct {
 
 // HostRoutes lists the machine's unicast routes in all tables, except for default routes and those through our own devices.
 func (c *Netlink) HostRoutes() ([]HostRoute, error) {
-	devices, err := c.Devices()
-	if err != nil {
-		return nil, err
-	}
 	routes, err := dump(func() ([]netlink.Route, error) {
 		return c.h.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list routes: %w", err)
 	}
+	routes = slices.DeleteFunc(routes, func(r netlink.Route) bool {
+		return r.Dst == nil || isDefault(r.Dst) || r.Type != unix.RTN_UNICAST || r.Protocol == routeProtocol && r.Table == unix.RT_TABLE_MAIN
+	})
+	devices, err := c.devicesOf(routes)
+	if err != nil {
+		return nil, err
+	}
 	var out []HostRoute
 	for _, r := range routes {
-		if r.Dst == nil || isDefault(r.Dst) || r.Type != unix.RTN_UNICAST || devices[r.LinkIndex].Managed() {
+		if devices[r.LinkIndex].Managed() {
 			continue
 		}
 		if r.Table == unix.RT_TABLE_MAIN {
@@ -222,10 +226,6 @@ const localRangeBits = 8
 // addresses: floating and anycast addresses often have only a route of type local. Such routes with more than
 // 256 addresses are ignored.
 func (c *Netlink) LocalAddrs() ([]netip.Addr, error) {
-	devices, err := c.Devices()
-	if err != nil {
-		return nil, err
-	}
 	local := &netlink.Route{Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL}
 	routes, err := dump(func() ([]netlink.Route, error) {
 		return c.h.RouteListFiltered(netlink.FAMILY_ALL, local, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_TYPE)
@@ -233,9 +233,14 @@ func (c *Netlink) LocalAddrs() ([]netip.Addr, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list local routes: %w", err)
 	}
+	routes = slices.DeleteFunc(routes, func(r netlink.Route) bool { return r.Dst == nil || !r.Dst.IP.IsGlobalUnicast() })
+	devices, err := c.devicesOf(routes)
+	if err != nil {
+		return nil, err
+	}
 	var out []netip.Addr
 	for _, r := range routes {
-		if r.Dst == nil || !r.Dst.IP.IsGlobalUnicast() || devices[r.LinkIndex].Managed() {
+		if devices[r.LinkIndex].Managed() {
 			continue
 		}
 		ones, bits := r.Dst.Mask.Size()

@@ -98,12 +98,12 @@ func withoutInterface(all []Interface, local []netip.Addr) []Interface {
 }
 
 func interfaces(skip func(net.Interface) bool) ([]Interface, error) {
-	ifs, err := net.Interfaces()
-	if err != nil {
-		return nil, fmt.Errorf("list network interfaces: %w", err)
-	}
 	addrs, err := link.Addrs()
 	if len(addrs) == 0 {
+		return nil, err
+	}
+	ifs, err := link.InterfacesOf(addrs)
+	if err != nil {
 		return nil, err
 	}
 	var out []Interface

@@ -1,6 +1,7 @@
 package recorder
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +14,8 @@ import (
 	"time"
 
 	"github.com/moby/sys/mountinfo"
+
+	"github.com/meshd/meshd/internal/proc"
 )
 
 // cgroup has the directories of a container's cgroup. They differ only with cgroup v1. memory is empty if that controller is not mounted.
@@ -120,13 +123,14 @@ func (c cgroup) readMemory() (uint64, error) {
 
 // readNumber returns the number in the first line of a file that begins with prefix.
 func readNumber(file, prefix string) (uint64, error) {
-	data, err := os.ReadFile(file)
+	var buffer [4096]byte
+	data, err := proc.Read(file, buffer[:])
 	if err != nil {
 		return 0, err
 	}
-	for line := range strings.Lines(string(data)) {
-		if number, found := strings.CutPrefix(line, prefix); found {
-			return strconv.ParseUint(strings.TrimSpace(number), 10, 64)
+	for line := range bytes.Lines(data) {
+		if number, found := bytes.CutPrefix(line, []byte(prefix)); found {
+			return strconv.ParseUint(string(bytes.TrimSpace(number)), 10, 64)
 		}
 	}
 	return 0, fmt.Errorf("%s has no line that begins with %q", file, prefix)

@@ -16,6 +16,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/proc"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 	"github.com/meshd/meshd/orchestrator/volumes/database"
@@ -45,7 +46,11 @@ func numbered(dir string, limit int) (out []int) {
 	return out
 }
 
-func programOf(pid int) string { return strings.TrimSpace(procFile(pid, "comm")) }
+func programOf(pid int) string {
+	var buffer [64]byte
+	name, _ := proc.Read("/proc/"+strconv.Itoa(pid)+"/comm", buffer[:])
+	return strings.TrimSpace(string(name))
+}
 
 // containerOf returns the ID of the outermost container of a process that meshd is not in itself, or "".
 func containerOf(pid int) string {
@@ -149,13 +154,13 @@ func (st *Store) strangers(ctx context.Context, exclusive map[string]bool) map[s
 	if len(all) == 0 {
 		return found
 	}
-	for _, pid := range numbered("/proc", 0) {
+	for _, pid := range st.foreignProcesses() {
 		var mounts []*mountinfo.Info
 		var files []string
 		switch id := containerOf(pid); {
-		case id == "" && pid != os.Getpid():
+		case id == "":
 			files = writtenFiles(pid)
-		case id != "" && !checked[id] && st.TaskOf(id) == "":
+		case !checked[id]:
 			checked[id], mounts = true, writableMounts(pid)
 		}
 		for _, g := range all {
@@ -172,6 +177,29 @@ func (st *Store) strangers(ctx context.Context, exclusive map[string]bool) map[s
 		}
 	}
 	return found
+}
+
+// foreignProcesses returns all processes but meshd, those of tasks, and the engine's shims. Those make up most of a full node, so
+// it remembers them by their directories, which are new when a PID is used again.
+func (st *Store) foreignProcesses() (pids []int) {
+	before, own := cmp.Or(st.ownProcesses.Load(), &map[int]fileID{}), map[int]fileID{}
+	for _, pid := range numbered("/proc", 0) {
+		dir := identify("/proc/" + strconv.Itoa(pid))
+		if (*before)[pid] == dir || st.isOwn(pid) {
+			own[pid] = dir
+		} else {
+			pids = append(pids, pid)
+		}
+	}
+	st.ownProcesses.Store(&own)
+	return pids
+}
+
+func (st *Store) isOwn(pid int) bool {
+	if id := containerOf(pid); id != "" {
+		return st.TaskOf(id) != ""
+	}
+	return pid == os.Getpid() || programOf(pid) == "containerd-shim"
 }
 
 func (st *Store) guardedVolumes(exclusive map[string]bool) (out []guarded) {

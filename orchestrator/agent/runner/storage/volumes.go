@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
@@ -47,6 +48,8 @@ type Store struct {
 
 	// processes has a process for each container ID, and seen the database.Server that each command was seen to start.
 	processes, seen sync.Map
+	// ownProcesses is what foreignProcesses remembers.
+	ownProcesses atomic.Pointer[map[int]fileID]
 }
 
 // Volumes implements agent.Engine.
