@@ -83,7 +83,7 @@ func (a *Agent) runVolumeReporter(ctx context.Context, addr string) error {
 		case err != nil || reply.Again || reply.Undecided:
 			retry = time.After(volumesRetry.Delay(attempts))
 		case len(reply.Protected) > 0:
-			attempts, retry = 0, time.After(stampInterval)
+			attempts, retry = 0, time.After(protocol.StampInterval)
 		default:
 			attempts = 0
 		}
@@ -208,12 +208,8 @@ func (a *Agent) patienceFor(name string) (patience time.Duration) {
 
 // The rest is the node's side of noticing that a disk has returned to a snapshot; see history.go in package volumes.
 
-const (
-	// A volume gets a stamp when a task starts or ends, and after each stampInterval in between.
-	stampInterval = time.Minute
-	// witnessFile has the stamps of the only manager's volumes.
-	witnessFile = "witnessed.json"
-)
+// witnessFile has the stamps of the only manager's volumes.
+const witnessFile = "witnessed.json"
 
 // noteWrites asks for new stamps on the volumes of a task.
 func (w *worker) noteWrites() {
@@ -278,7 +274,7 @@ func (a *Agent) dueForStamp(reply protocol.VolumeReply) map[string]bool {
 	due := i.written
 	i.written = map[string]bool{}
 	i.mu.Unlock()
-	if time.Since(i.stamped) < stampInterval {
+	if time.Since(i.stamped) < protocol.StampInterval {
 		return due
 	}
 	i.stamped = time.Now()

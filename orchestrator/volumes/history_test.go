@@ -39,8 +39,12 @@ func newHistoryRig(t *testing.T) historyRig {
 	return r
 }
 
+func (r historyRig) inventory() inventory {
+	return inventory{r.store, r.proposer, r.past, newStampWriter(r.store, r.proposer)}
+}
+
 func (r historyRig) tell(node string, report protocol.VolumeReport) protocol.VolumeReply {
-	reply, err := inventory{r.store, r.proposer, r.past}.receive(r.Context(), node, report, true)
+	reply, err := r.inventory().receive(r.Context(), node, report, true)
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -123,7 +127,7 @@ func TestReportWhileTheLogIsReplayed(t *testing.T) {
 	r, moved := newHistoryRig(t), stamped(mark.OfInstall(hoursAgo(2)), time.Time{})
 	var record store.Volume
 	r.do(func(tx *store.Tx) { record = *tx.Volume("data", "n1"); tx.Remove(tx.Volume("data", "n1")) })
-	if _, err := (inventory{r.store, r.proposer, r.past}).receive(t.Context(), "n2", moved, false); err == nil {
+	if _, err := r.inventory().receive(t.Context(), "n2", moved, false); err == nil {
 		t.Error("the node gets no reason to report again")
 	}
 	r.create(&record)

@@ -27,7 +27,7 @@ const barrierTimeout = 2 * time.Second
 // Inventory returns the handler of protocol.PathVolumes. It stores which volumes a node has. barrier waits until the store is up to date.
 // announce gets the newest stamp of the only manager's volumes.
 func Inventory(s *store.Store, p store.Proposer, barrier func(context.Context) error, announce func(time.Time)) http.HandlerFunc {
-	limit, in := rpc.NewRateLimiter(volumesPerSecond, volumesBurst), inventory{s, p, newHistory(announce)}
+	limit, in := rpc.NewRateLimiter(volumesPerSecond, volumesBurst), inventory{s, p, newHistory(announce), newStampWriter(s, p)}
 	return rpc.Handler(func(ctx context.Context, report protocol.VolumeReport) (reply protocol.VolumeReply, _ error) {
 		node := rpc.Peer(ctx).NodeID
 		if err := limit.Wait(ctx, node, max(len(report.Volumes), control.MaxBatch/10)); err != nil {
@@ -43,6 +43,7 @@ type inventory struct {
 	store    *store.Store
 	proposer store.Proposer
 	past     *history
+	stamps   *stampWriter
 }
 
 // receive compares a report with the store, applies it and replies. current says whether the store is known to be up to date.
@@ -51,6 +52,9 @@ func (in inventory) receive(ctx context.Context, node string, report protocol.Vo
 	s, p, past, compared := in.store, in.proposer, in.past, false
 	if err := store.Transact(ctx, s, p, func(tx *store.Tx) error { compared = past.compare(tx, node, report); return nil }); err != nil {
 		return reply, err
+	}
+	if current {
+		in.stamps.write(ctx, node, report)
 	}
 	var recorded []string
 	s.View(func(v *store.View) {
