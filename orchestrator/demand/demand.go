@@ -36,6 +36,8 @@ type Query struct {
 	Revision uint64 `json:",omitempty"`
 	// Review asks whether the node's tasks of unused services are fit to sleep. Sleeping implies it, since earlier leaders do not set it.
 	Review bool `json:",omitempty"`
+	// OnlyLoad lets the node leave out the services for which it has neither load nor a task, which are most in a large cluster.
+	OnlyLoad bool `json:",omitempty"`
 }
 
 // Report has the use of services on one node, by ID. It leaves out those that the node does not know.
@@ -44,10 +46,10 @@ type Report map[string]Use
 // Use is the use of a service, on one node or on all.
 type Use struct {
 	// Idle is the time since the last use, or since the node began to measure. It is zero while anything is open or held.
-	Idle time.Duration
+	Idle time.Duration `json:",omitempty"`
 	// Requests and Connections are the numbers in progress, with the held ones. CPU is the number of processors that the tasks keep busy.
 	// Requests and CPU are averages over the last seconds. A request through the proxy also counts as a connection.
-	Requests, Connections, CPU float64
+	Requests, Connections, CPU float64 `json:",omitempty"`
 	// Partial says that a source has failed, so that there may be more use.
 	Partial bool `json:",omitempty"`
 	// Client has made the last use, if that was a connection. Proxied says that it was a request.

@@ -196,7 +196,9 @@ func (m *Meter) measure(ctx context.Context, q demand.Query) demand.Report {
 				m.cfg.Logger.Warn("cannot measure load, service neither sleeps nor shrinks", "service", id, "error", err)
 			})
 		}
-		report[id] = u
+		if !q.OnlyLoad || s.hasTask || u.Partial || u.Connections+u.CPU > 0 || len(u.Busy) > 0 {
+			report[id] = u
+		}
 	}
 	return report
 }

@@ -320,3 +320,21 @@ func TestCountsSpareScans(t *testing.T) {
 		t.Errorf("got %+v after %d scans, want two new connections without any", u, n.scans.Load())
 	}
 }
+
+func TestOnlyLoadLeavesOutWhatIsElsewhere(t *testing.T) {
+	own := protocol.Assignment{Task: swarm.Task{ServiceID: "db"}}
+	own.Service.Labels = db(false).Services[0].Labels
+	for name, prepare := range map[string]func(*node){
+		"nothing": func(*node) {},
+		"a task":  func(n *node) { n.view.Tasks = []protocol.Assignment{own} },
+		"load":    func(n *node) { n.cfg.Held = func(string) int { return 1 } },
+		"a doubt": func(n *node) { n.cfg.Uses = func() ([]ebpf.Use, error) { return nil, errors.ErrUnsupported } },
+	} {
+		n := newNode(t)
+		prepare(n)
+		r, err := n.Report(t.Context(), demand.Query{Services: []string{"db"}, OnlyLoad: true})
+		if err != nil || (len(r) == 0) != (name == "nothing") {
+			t.Errorf("with %s: got %v, %v", name, r, err)
+		}
+	}
+}

@@ -29,8 +29,8 @@ type service struct {
 	// client has made that use with a connection, or byRequest is set.
 	client    netip.Addr
 	byRequest bool
-	// awake says that it may fall asleep, and serves that a task on this node serves.
-	awake, serves bool
+	// awake says that it may fall asleep, hasTask that it has a task on this node, and serves that such a task serves.
+	awake, hasTask, serves bool
 	// proxied says that its requests pass the proxy, and wasProxied that they ever did.
 	proxied, wasProxied bool
 	// published says that it has ports on all nodes, or ever had some.
@@ -65,7 +65,8 @@ func (s *service) noteUse(ago time.Duration, client netip.Addr) {
 func (m *Meter) follow(v agent.View) {
 	now := time.Now()
 	for _, s := range m.services {
-		if s.awake, s.serves, s.proxied = false, false, false; s.after == 0 {
+		s.awake, s.hasTask, s.serves, s.proxied = false, false, false, false
+		if s.after == 0 {
 			clear(s.backends)
 		}
 		clear(s.tasks)
@@ -74,7 +75,9 @@ func (m *Meter) follow(v agent.View) {
 		}
 	}
 	for _, t := range v.Tasks {
-		m.list(t.Task.ServiceID, t.Service.Labels)
+		if s := m.list(t.Task.ServiceID, t.Service.Labels); s != nil {
+			s.hasTask = true
+		}
 	}
 	for _, n := range v.Networks {
 		m.followNetwork(n, v.Tasks)

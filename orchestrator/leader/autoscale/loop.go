@@ -89,7 +89,7 @@ func (l *loop) Round(ctx context.Context) (again time.Time, err error) {
 		l.due, l.asked = now.Add(replyTime), true
 		var nodes []*store.Node
 		l.Store.View(func(v *store.View) { nodes = v.Nodes() })
-		l.poller.ask(ctx, nodes, demand.Query{Services: slices.Collect(maps.Keys(l.services))})
+		l.poller.ask(ctx, nodes, demand.Query{Services: slices.Collect(maps.Keys(l.services)), OnlyLoad: true})
 	default:
 		l.due, l.asked = now.Add(interval-replyTime), false
 		err = l.decideAll(ctx, now)
