@@ -13,6 +13,11 @@ bench: setup build ## the start of tasks, against the last release
 bench-net: setup build bench-policy ## the network, against the last release
 	go run ./test/bench $(COMPARE) net
 
+# FIGURES=tasks,rate,million selects some. The million needs 16 GiB of memory.
+.PHONY: bench-connections
+bench-connections: setup build engine ## a million connections against DNAT, and the cost of an idle node
+	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds 50 -figures "$(FIGURES)" connections
+
 bench-policy: setup build ## 10,000 rules against none
 	go run ./test/bench -rounds 80 policy
 

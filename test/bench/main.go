@@ -5,6 +5,9 @@
 //	bench address   the pause of a floating address after a power cut, against
 //	                keepalived
 //	bench steady    false moves of both addresses while all processors are busy
+//	bench connections
+//	                a million quiet connections, new connections and memory, against
+//	                DNAT; and an idle meshd with 110 tasks, against 11
 //	bench create    service create --replicas N until all tasks run, against N
 //	                containers started straight through the engines' API; and the
 //	                first start and the restart of a task with a volume
@@ -91,7 +94,9 @@ func run(ctx context.Context) error {
 	sample := flag.String("sample", "bin/sample", "path of the program that runs on the nodes themselves")
 	services := flag.Int("services", 1000, "net: number of services to add for the last rows")
 	tasks := flag.Int("tasks", 10, "swarm: number of tasks of the service that is updated and loses tasks")
-	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup, recovery; create: replicas, volume; sleep: wake, step, awake, idle; all if empty")
+	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: "+
+		"create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup, recovery; "+
+		"create: replicas, volume; connections: tasks, rate, million; sleep: wake, step, awake, idle; all if empty")
 	nodes := flag.Int("nodes", 3, "deploy, swarm, turnover: number of nodes of each cluster")
 	updates := flag.Int("updates", 50, "turnover: number of rolling updates")
 	scaleDowns := flag.Int("scaledowns", 20, "turnover: number of times that the service loses most of its tasks")
@@ -121,13 +126,14 @@ func run(ctx context.Context) error {
 		"turnover": {*nodes, 1, func(ctx context.Context, l *lab.Lab) error {
 			return benchTurnover(ctx, l, turnoverOptions{options, *updates, *scaleDowns, *traefik})
 		}},
-		"devices": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchDevices(ctx, l, options) }},
-		"primary": {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchPrimary(ctx, l, options) }},
-		"sleep":   {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchSleep(ctx, l, options, *figures) }},
-		"volumes": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
+		"connections": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchConnections(ctx, l, options, *figures) }},
+		"devices":     {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchDevices(ctx, l, options) }},
+		"primary":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchPrimary(ctx, l, options) }},
+		"sleep":       {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchSleep(ctx, l, options, *figures) }},
+		"volumes":     {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
 	}[flag.Arg(0)]
 	if !ok {
-		return errors.New("name a benchmark: address, steady, create, deploy, devices, net, policy, encryption, failover, " +
+		return errors.New("name a benchmark: address, steady, connections, create, deploy, devices, net, policy, encryption, failover, " +
 			"primary, scale, sleep, swarm, turnover or volumes")
 	}
 	if *base == "" {
@@ -156,6 +162,8 @@ func (b benchmark) inLab(ctx context.Context, purpose, meshd, image string, use 
 	switch flag.Arg(0) {
 	case "net", "policy", "encryption":
 		there = "--direct-routing=off"
+	case "connections":
+		there = smallLimit
 	case "deploy":
 		everywhere = ""
 	}

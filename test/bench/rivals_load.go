@@ -83,7 +83,8 @@ type daemon struct{ rival, role, name string }
 
 // use is the resource usage of daemons.
 type use struct {
-	memory    float64 // resident, in MiB
+	memory    float64 // resident pages and eBPF maps, in MiB
+	maps      float64
 	anonymous float64 // the part of memory that is not pages of files
 	cpu       float64 // in seconds
 	wakeUps   float64 // how often a thread went to sleep
@@ -91,7 +92,10 @@ type use struct {
 
 // plus returns the sum of u and a share of v.
 func (u use) plus(v use, share float64) use {
-	return use{u.memory + share*v.memory, u.anonymous + share*v.anonymous, u.cpu + share*v.cpu, u.wakeUps + share*v.wakeUps}
+	return use{
+		u.memory + share*v.memory, u.maps + share*v.maps, u.anonymous + share*v.anonymous,
+		u.cpu + share*v.cpu, u.wakeUps + share*v.wakeUps,
+	}
 }
 
 // note adds rows for the use during idleTime.
@@ -132,6 +136,13 @@ func (r *rival) useOn(node, name string) (u use, err error) {
 		one, err := useOfProcess(pid)
 		if err != nil {
 			return u, err
+		}
+		if name == lab.Meshd {
+			if one.maps, err = mapMemory(pid); err != nil {
+				return u, err
+			}
+			one.memory += one.maps
+			one.anonymous += one.maps
 		}
 		u = u.plus(one, 1)
 	}

@@ -46,6 +46,7 @@ type agentsState struct {
 // counters are the figures of agentsState. All nodes update them.
 type counters struct {
 	joined, sessions, run atomic.Int64
+	loaded                atomic.Bool
 	probe                 probe
 	rule                  ruleProbe
 }
@@ -92,7 +93,7 @@ func runAgents(ctx context.Context, args []string) error {
 	}
 	g.Go(func() error { return tellAgents(life, &total, os.Stdout) })
 	go func() {
-		obey(os.Stdin, kills)
+		obey(os.Stdin, kills, &total)
 		end() // the coordinator has ended
 	}()
 	if err := g.Wait(); ctx.Err() == nil {
@@ -101,10 +102,17 @@ func runAgents(ctx context.Context, args []string) error {
 	return nil
 }
 
+// commandLoad makes nodes report connections.
+const commandLoad = "load"
+
 // obey reads commands from r. "kill N" ends the first N nodes as if they lost power.
-func obey(r io.Reader, kills []context.CancelFunc) {
+func obey(r io.Reader, kills []context.CancelFunc, total *counters) {
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
+		if lines.Text() == commandLoad {
+			total.loaded.Store(true)
+			continue
+		}
 		var n int
 		if _, err := fmt.Sscanf(lines.Text(), "kill %d", &n); err != nil || n > len(kills) {
 			fmt.Fprintf(os.Stderr, "agents: unknown command %q\n", lines.Text())
@@ -156,6 +164,8 @@ func describe(name string, cpus int64) swarm.NodeDescription {
 		Hostname:  name,
 		Platform:  swarm.Platform{OS: "linux", Architecture: "x86_64"},
 		Resources: swarm.Resources{NanoCPUs: cpus * 1e9, MemoryBytes: cpus << 32},
-		Engine:    swarm.EngineDescription{EngineVersion: "28.0.0", Plugins: []swarm.PluginDescription{store.Plugin(feature.NetworkPolicy)}},
+		Engine: swarm.EngineDescription{EngineVersion: "28.0.0", Plugins: []swarm.PluginDescription{
+			store.Plugin(feature.NetworkPolicy), store.Plugin(feature.Waking),
+		}},
 	}, "0.1.0")
 }

@@ -47,6 +47,10 @@ type managerState struct {
 	Tasks, Run int
 	// Stray is the number of tasks that should run and are assigned to a node that is down.
 	Stray int
+	// Stamped is the number of volumes with a stamp, and Asleep that of sleeping services.
+	Stamped, Asleep int
+	// Index is that of the last write in the raft log.
+	Index uint64
 	// AllocatedMB is how much heap the process has allocated since its start. Unlike CPU time, it does not depend on the machine's speed.
 	AllocatedMB uint64
 }
@@ -205,6 +209,7 @@ func tellManager(ctx context.Context, m *meshd.Standalone, id string, w io.Write
 			case <-tick.C:
 				next := c.state
 				next.NodeID, next.Ready, next.Leads, next.AllocatedMB = id, true, m.IsLeader(), allocatedMB()
+				m.Store().View(func(v *store.View) { next.Index = v.Index() })
 				if next == s {
 					continue
 				}
@@ -237,6 +242,12 @@ func (c *census) reset(v *store.View) {
 	*c = census{down: map[string]bool{}, on: map[string]map[string]bool{}}
 	for _, n := range v.Nodes() {
 		c.observe(store.Event{New: n})
+		for _, volume := range v.VolumesOnNode(n.ID) {
+			c.count(volume, 1)
+		}
+	}
+	for _, s := range v.Services() {
+		c.count(s, 1)
 	}
 	for _, t := range v.Tasks() {
 		c.observe(store.Event{New: t})
@@ -244,20 +255,23 @@ func (c *census) reset(v *store.View) {
 }
 
 func (c *census) observe(e store.Event) {
-	switch o := e.Object().(type) {
+	c.count(e.Old, -1)
+	c.count(e.New, 1)
+}
+
+func (c *census) count(o store.Object, sign int) {
+	switch o := o.(type) {
 	case *store.Node:
-		if old, ok := e.Old.(*store.Node); ok {
-			c.node(old, -1)
-		}
-		if e.New != nil {
-			c.node(o, 1)
-		}
+		c.node(o, sign)
 	case *store.Task:
-		if old, ok := e.Old.(*store.Task); ok {
-			c.task(old, -1)
+		c.task(o, sign)
+	case *store.Volume:
+		if !o.Written.IsZero() {
+			c.state.Stamped += sign
 		}
-		if e.New != nil {
-			c.task(o, 1)
+	case *store.Service:
+		if o.Asleep() {
+			c.state.Asleep += sign
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"net/netip"
@@ -21,6 +22,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 // again is the pause before a call is repeated.
@@ -42,12 +44,14 @@ type message struct {
 		Endpoints json.RawMessage
 	}
 	NetworksGone []string
+	Tunnels      []protocol.Tunnel
 }
 
 // assignment has the fields of a protocol.Assignment that a simulated node needs.
 type assignment struct {
 	Task        task
 	ServiceName string
+	Volumes     []protocol.TaskVolume
 }
 
 // task has the fields of a task that a simulated node needs.
@@ -73,6 +77,7 @@ type node struct {
 	total *counters
 
 	client *rpc.Client
+	tunnel *tunnel.Node
 
 	mu       sync.Mutex
 	tasks    map[string]*container
@@ -83,30 +88,36 @@ type node struct {
 	heartbeat   time.Duration // the managers' period
 	reports     chan struct{}
 	revised     chan struct{}
+	mounted     chan struct{}
 }
 
 // container is the simulated container of a task.
 type container struct {
 	desired, state swarm.TaskState
+	volume         *protocol.Volume
 }
 
 func newNode(name string, at netip.Addr, managers []string) *node {
 	return &node{
 		name: name, at: at, addrs: managers, total: &counters{}, heartbeat: protocol.DefaultHeartbeat,
 		tasks: map[string]*container{}, pending: map[string]swarm.TaskState{}, networks: map[string]uint64{},
-		reports: make(chan struct{}, 1), revised: make(chan struct{}, 1),
+		reports: make(chan struct{}, 1), revised: make(chan struct{}, 1), mounted: make(chan struct{}, 1),
 	}
 }
 
 // with sets the certificate of the node.
 func (n *node) with(k *certs.Keeper) *node {
 	n.client = rpc.NewClient(k)
+	n.tunnel = tunnel.NewNode(tunnel.NodeConfig{Dial: n.client.DialTunnel, Handler: rpc.Handler(n.reportDemand), Logger: slog.Default()})
 	return n
 }
 
 // run keeps a session with one of the managers until ctx is done. After that the node sends nothing.
 func (n *node) run(ctx context.Context) error {
 	defer n.client.Close()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	calls.Go(func() { _ = n.tunnel.Run(ctx) })
 	manager, failures := n.first, 0
 	for ctx.Err() == nil {
 		if established := n.session(ctx, n.addrs[manager%len(n.addrs)]); established {
@@ -151,12 +162,14 @@ func (n *node) session(ctx context.Context, addr string) (established bool) {
 	})
 	g.Go(func() error { return n.flush(ctx, addr) })
 	g.Go(func() error { return n.ack(ctx, addr) })
+	g.Go(func() error { return n.stampVolumes(ctx, addr) })
 	_ = g.Wait()
 	return true
 }
 
 // take applies a message of the manager.
 func (n *node) take(ctx context.Context, addr string, m message) {
+	n.tunnel.Accept(m.Tunnels)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.nodesDigest, n.heartbeat = cmp.Or(m.NodesDigest, n.nodesDigest), cmp.Or(m.Heartbeat, n.heartbeat)
@@ -178,6 +191,9 @@ func (n *node) take(ctx context.Context, addr string, m message) {
 	for _, a := range m.Tasks.Set {
 		set[a.Task.ID] = true
 		n.total.probe.assign(a)
+		if n.tasks[a.Task.ID] == nil {
+			n.tasks[a.Task.ID] = &container{state: swarm.TaskStateAssigned, volume: volumeOf(a)}
+		}
 		n.setLocked(ctx, addr, a.Task, n.start+n.total.probe.delay(a))
 	}
 	if m.Tasks.Full {
@@ -199,10 +215,6 @@ func (n *node) take(ctx context.Context, addr string, m message) {
 // setLocked carries out an assignment. start is how long its container takes to start.
 func (n *node) setLocked(ctx context.Context, addr string, a task, start time.Duration) {
 	t := n.tasks[a.ID]
-	if t == nil {
-		t = &container{state: swarm.TaskStateAssigned}
-		n.tasks[a.ID] = t
-	}
 	before := t.desired
 	t.desired = a.DesiredState
 	if before == t.desired || tasklife.Rank(t.state) > tasklife.Rank(swarm.TaskStateRunning) {
@@ -243,6 +255,9 @@ func (n *node) moveLocked(id string, t *container, to swarm.TaskState) {
 	}
 	if t.state = to; to == swarm.TaskStateRunning {
 		n.total.run.Add(1)
+		if t.volume != nil {
+			poke(n.mounted)
+		}
 	}
 	if id != "" {
 		n.pending[id] = to

@@ -38,6 +38,7 @@ func TestSmallCluster(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
 	for _, row := range []string{
+		"a volume on each node", "that sleep", "that scale",
 		"10 nodes, 40 tasks", "all nodes joined", "3 MB of configs", "too many", "a changed endpoint", "a changed rule", "the leader killed", "all tasks placed", "for each task", "memory", "at rest", "update of 20 tasks, 10 at a time", "loss of 1 nodes", "restarted",
 	} {
 		if !strings.Contains(out.String(), row) {

@@ -26,7 +26,7 @@ func (s *scenario) memory(context.Context) (string, error) {
 	return fmt.Sprintf("%d MiB (peak %d MiB)", rss>>20, peak>>20), nil
 }
 
-// idle returns the CPU usage of each manager while there are only heartbeats.
+// idle returns the CPU usage of each manager while no user changes anything, and the rate of writes.
 func (s *scenario) idle(ctx context.Context) (string, error) {
 	before := make([]usage, len(s.managers))
 	for i, m := range s.managers {
@@ -36,8 +36,13 @@ func (s *scenario) idle(ctx context.Context) (string, error) {
 		}
 	}
 	began := time.Now()
+	first, _ := s.managers[0].look() // the next look fails too
 	tick.Sleep(ctx, s.rest)
 	took := time.Since(began)
+	last, err := s.managers[0].look()
+	if err != nil {
+		return "", err
+	}
 	each := make([]float64, len(s.managers))
 	for i, m := range s.managers {
 		u, err := m.used()
@@ -47,7 +52,7 @@ func (s *scenario) idle(ctx context.Context) (string, error) {
 		each[i] = 100 * (u.cpu - before[i].cpu).Seconds() / took.Seconds()
 	}
 	slices.Sort(each)
-	return fmt.Sprintf("%.1f %% of a core", each), nil
+	return fmt.Sprintf("%.1f %% of a core, %.1f writes a second", each, float64(last.Index-first.Index)/took.Seconds()), nil
 }
 
 // configSize is the size of each config, which is close to the limit.

@@ -31,7 +31,7 @@ func benchServe(ctx context.Context, args []string) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	listener, err := net.Listen("tcp", *address)
+	listener, err := (&net.ListenConfig{KeepAlive: -1}).Listen(ctx, "tcp", *address)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,10 @@ func benchAnswer(conn net.Conn) error {
 	if _, err := io.ReadFull(conn, mode); err != nil {
 		return err
 	}
-	buffer := make([]byte, streamBuffer)
+	var buffer []byte
+	if mode[0] != benchConnect {
+		buffer = make([]byte, streamBuffer)
+	}
 	switch mode[0] {
 	case benchStream:
 		for {

@@ -7,6 +7,7 @@
 //	sample bench-serve        server for bench-client (-listen ADDR)
 //	sample bench-client HOST:PORT  bytes, round trips or connections per second (-mode stream|download|echo|connect, -streams N, -for D)
 //	sample bench-client -mode lookup NAME  answers of the resolver per second (-streams N, -for D)
+//	sample bench-quiet HOST:PORT  keep quiet connections until standard input ends, and count those that work (-n N, -from ADDR)
 //	sample transfer URL ...   send data to servers and receive it back (-bytes N, -timeout D)
 //	sample udp HOST:PORT      send one datagram, and print the answer (-timeout D)
 //	sample lookup NAME|ADDR   resolve a name or an address (-type T, -tcp, -reverse)
@@ -76,6 +77,8 @@ func run(ctx context.Context, args []string) error {
 		return probe(ctx, rest)
 	case "bench-serve":
 		return benchServe(ctx, rest)
+	case "bench-quiet":
+		return benchQuiet(rest)
 	case "bench-client":
 		return benchClient(ctx, rest)
 	case "transfer":
