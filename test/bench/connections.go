@@ -81,7 +81,8 @@ func (b *connectionBench) forwardByDNAT(ctx context.Context) {
 
 // publishServer creates the service behind the published ports.
 func (b *connectionBench) publishServer(ctx context.Context) {
-	b.create(ctx, "server", fmt.Sprintf("-p %d:%d -p %[3]d:%[3]d --entrypoint=sample", published, netPort, craftedPort), benchImage, "bench-serve")
+	flags := fmt.Sprintf("-p %d:%d -p %[3]d:%[3]d --entrypoint=sample", published, netPort, craftedPort)
+	b.create(ctx, "server", flags, benchImage, "bench-serve")
 }
 
 func (b *connectionBench) smallTable(ctx context.Context) {
