@@ -65,7 +65,11 @@ func (l Limit) Apply(spec *ebpf.CollectionSpec, entries uint32) error {
 		return nil
 	}
 	spec.Maps["queue"].MaxEntries = l.Queue()
-	err := errors.Join(spec.Variables["connections"].Set(uint32(l)), spec.Variables["reserved_connections"].Set(l.Reserve()))
+	err := errors.Join(
+		spec.Variables["connections"].Set(uint32(l)),
+		spec.Variables["reserved_connections"].Set(l.Reserve()),
+		spec.Variables["queue_size"].Set(l.Queue()),
+	)
 	if err != nil {
 		return fmt.Errorf("set size of connection table: %w", err)
 	}

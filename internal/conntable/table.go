@@ -65,8 +65,8 @@ type Status struct {
 // Status returns how full the table is, without reading it.
 func (t Table) Status() (Status, error) {
 	var admission struct {
-		Refused         uint64
-		RefusedAt, Salt uint32
+		Refused                         uint64
+		RefusedAt, Salt, Pushed, Popped uint32
 	}
 	counts, err := t.Counts()
 	if err := errors.Join(err, t.Admission.Lookup(uint32(0), &admission)); err != nil {

@@ -59,6 +59,7 @@ const (
 	balanceProgBalanceTunnel      = "balance_tunnel"
 	balanceProgBalanceUnderlay    = "balance_underlay"
 	balanceVarConnections         = "connections"
+	balanceVarQueueSize           = "queue_size"
 	balanceVarReservedConnections = "reserved_connections"
 )
 
@@ -159,6 +160,7 @@ type balanceMapSpecs struct {
 // It can be passed ebpf.CollectionSpec.Assign.
 type balanceVariableSpecs struct {
 	Connections         *ebpf.VariableSpec `ebpf:"connections"`
+	QueueSize           *ebpf.VariableSpec `ebpf:"queue_size"`
 	ReservedConnections *ebpf.VariableSpec `ebpf:"reserved_connections"`
 }
 
@@ -270,6 +272,7 @@ func (m *balanceMaps) Close() error {
 // It can be passed to loadBalanceObjects or ebpf.CollectionSpec.LoadAndAssign.
 type balanceVariables struct {
 	Connections         *ebpf.Variable `ebpf:"connections"`
+	QueueSize           *ebpf.Variable `ebpf:"queue_size"`
 	ReservedConnections *ebpf.Variable `ebpf:"reserved_connections"`
 }
 

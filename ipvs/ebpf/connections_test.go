@@ -10,7 +10,7 @@ import (
 )
 
 // fixSalt sets the salt of the clients' hash. With a random one, two clients of a test may share an account.
-func (r *rig) fixSalt() { r.must(r.b.objects.Admission.Put(uint32(0), [4]uint32{3: 1})) }
+func (r *rig) fixSalt() { r.must(r.b.objects.Admission.Put(uint32(0), [6]uint32{3: 1})) }
 
 func (r *rig) openTCP() (n int) {
 	uses, err := r.b.Uses()

@@ -126,8 +126,8 @@ func TestFloodKeepsActiveUDPFlows(t *testing.T) {
 		}
 	}
 	flood(0, shareConnections)
-	active := r.begin(20000, 20050)
-	time.Sleep(1100 * time.Millisecond) // the programs count seconds
+	active := r.begin(20000, 20000+shareConnections*3/8) // three quarters of the queue, all in a row
+	time.Sleep(1100 * time.Millisecond)                  // the programs count seconds
 	active.goOn("a second later")
 	flood(shareConnections, 5*shareConnections)
 	active.goOn("after the flood")

@@ -41,6 +41,7 @@ const (
 	policyProgPolicyOut          = "policy_out"
 	policyVarConnections         = "connections"
 	policyVarMigrating           = "migrating"
+	policyVarQueueSize           = "queue_size"
 	policyVarReservedConnections = "reserved_connections"
 	policyVarState               = "state"
 )
@@ -124,6 +125,7 @@ type policyMapSpecs struct {
 type policyVariableSpecs struct {
 	Connections         *ebpf.VariableSpec `ebpf:"connections"`
 	Migrating           *ebpf.VariableSpec `ebpf:"migrating"`
+	QueueSize           *ebpf.VariableSpec `ebpf:"queue_size"`
 	ReservedConnections *ebpf.VariableSpec `ebpf:"reserved_connections"`
 	State               *ebpf.VariableSpec `ebpf:"state"`
 }
@@ -203,6 +205,7 @@ func (m *policyMaps) Close() error {
 type policyVariables struct {
 	Connections         *ebpf.Variable `ebpf:"connections"`
 	Migrating           *ebpf.Variable `ebpf:"migrating"`
+	QueueSize           *ebpf.Variable `ebpf:"queue_size"`
 	ReservedConnections *ebpf.Variable `ebpf:"reserved_connections"`
 	State               *ebpf.Variable `ebpf:"state"`
 }

@@ -16,7 +16,7 @@ func TestIdleConnectionsSurviveFloods(t *testing.T) {
 	r := newRig(t)
 	r.limit = limit
 	r.change(func(s *ebpf.CollectionSpec) { // with a random salt, two clients may have one share
-		s.Maps[policyMapAdmission].Contents = []ebpf.MapKV{{Key: uint32(0), Value: [4]uint32{3: 1}}}
+		s.Maps[policyMapAdmission].Contents = []ebpf.MapKV{{Key: uint32(0), Value: [6]uint32{3: 1}}}
 	})
 	r.allow("any", "none")
 	var idle []packet

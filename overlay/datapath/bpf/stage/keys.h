@@ -41,7 +41,8 @@ struct tracking {
 /* A connection in the queue of table.h. */
 struct queued {
 	struct flow_key key;
-	__u32 account;
+	__u16 account;
+	__u16 serial; /* the kernel does not tell the length of a queue */
 };
 
 struct fragment_key {

@@ -23,17 +23,20 @@ enum part {
 	PARTS,
 };
 
-/* Numbers of connections outside the queue. The loader sets them. */
-volatile const __u32 connections = 65536;
+/* Numbers of connections. The loader sets them. */
+volatile const __u32 connections = 65536;         /* outside the queue */
 volatile const __u32 reserved_connections = 4096; /* not for clients outside */
+volatile const __u32 queue_size = 32768;
 
 #define CROWDED (connections / 4 * 3)
 #define LARGE_SHARE (connections / 64)   /* of established connections */
 #define PART_SIZE (connections / 8)      /* of INSIDE and of OUTSIDE */
 #define SHARE_OF_PART (connections / 16)
 
+/* A new connection looks at so many of the oldest ones. If all are in use, it takes a spare slot. Those last for one whole round. */
 #define QUEUE_TRIES 32
-#define QUEUE_SPARED (QUEUE_TRIES - 8) /* the last tries spare nothing; other processors may take the room that they make */
+#define QUEUE_LENGTH (queue_size - queue_size / QUEUE_TRIES)
+#define PUSH_TRIES 8 /* other processors may take the room that an eviction makes */
 
 /* An account is a part and the hash of a client. The client zero stands for entries that user space has made. */
 #define CLIENTS 8192
@@ -58,6 +61,8 @@ struct admission {
 	__u64 refused;
 	__u32 refused_at; /* seconds since boot */
 	__u32 salt;       /* of the hash: an attacker cannot choose an address that shares the account of another client */
+	__u32 pushed;     /* the serial number of the newest connection in the queue */
+	__u32 popped;     /* ... and of the last one that has left it */
 };
 
 struct {
@@ -152,31 +157,52 @@ static __always_inline int is_in_use(const struct flow *f)
 	return f->flags & FLOW_ASSURED && !is_closed(&f->tracking) && (__s32)(now() - f->seen) <= IDLE_SECONDS;
 }
 
+/* push returns non-zero if the queue is full. */
+static __always_inline int push(struct admission *a, struct queued *q)
+{
+	q->serial = a->pushed + 1;
+	if (bpf_map_push_elem(&queue, q, 0))
+		return -1;
+	__sync_fetch_and_add(&a->pushed, 1);
+	return 0;
+}
+
 /* advance_queue takes the oldest connection out of the queue. It reports whether that one must be evicted. */
 __noinline int advance_queue(__u32 spare)
 {
+	struct admission *a = only_entry(&admission);
 	struct scratch *s = get_scratch();
 	struct flow *f;
 
-	if (!s || bpf_map_pop_elem(&queue, &s->oldest))
+	if (!s || !a)
 		return 0;
+	if (bpf_map_pop_elem(&queue, &s->oldest)) { /* a queue of another size has replaced the former one */
+		a->popped = a->pushed;
+		return 0;
+	}
+	a->popped = s->oldest.serial;
 	f = bpf_map_lookup_elem(&flows, &s->oldest.key);
 	if (!f || f->tracking.account != s->oldest.account)
 		return 0; /* it has left the queue, or this is a later connection with the same ports */
-	return !spare || !is_in_use(f) || bpf_map_push_elem(&queue, &s->oldest, 0);
+	return !spare || !is_in_use(f) || push(a, &s->oldest);
 }
 
 /* enqueue puts k into the queue, and returns its account, which has a random ticket instead of a client. */
 __noinline __u32 enqueue(struct flow_key *k)
 {
+	struct admission *a = only_entry(&admission);
 	struct scratch *s = get_scratch();
 
-	if (!s || !k)
+	if (!s || !k || !a)
 		return 0;
 	s->newest.key = *k;
 	s->newest.account = ACCOUNT(QUEUED, bpf_get_prandom_u32() % CLIENTS);
-	for (int i = 0; i < QUEUE_TRIES && bpf_map_push_elem(&queue, &s->newest, 0); i++) {
-		if (advance_queue(i < QUEUE_SPARED))
+	for (int i = 0; i < QUEUE_TRIES && (__u16)(a->pushed - a->popped) >= QUEUE_LENGTH; i++) {
+		if (advance_queue(1))
+			evict(&s->oldest.key);
+	}
+	for (int i = 0; i < PUSH_TRIES && push(a, &s->newest); i++) {
+		if (advance_queue(0))
 			evict(&s->oldest.key);
 	}
 	return s->newest.account;
