@@ -274,7 +274,8 @@ func testDaemonUnderLoad(t *testing.T, c *cluster, usual string, sig syscall.Sig
 		k.callFor(4 * time.Second)
 		if build != "" {
 			c.eventually("only the new layout of the load balancer's maps is left", func() error {
-				if layouts := c.on(node, "ls", "/run/meshd/bpf/ipvs").out; layouts != nextLayout {
+				// The storage of sockets cannot be copied, so all layouts share it.
+				if layouts := c.on(node, "ls", "--ignore=dialled", "/run/meshd/bpf/ipvs").out; layouts != nextLayout {
 					return fmt.Errorf("layouts: %q", layouts)
 				}
 				return nil
