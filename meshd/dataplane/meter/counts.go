@@ -5,12 +5,16 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 )
 
 // The pause after a scan is pauseFactor times as long as the scan, up to maxPause.
 const pauseFactor, maxPause = 200, 5 * time.Minute
+
+// flowPause is the longest pause that misses no datagram. A UDP flow leaves the table after conntable.IdleTime.
+const flowPause = conntable.IdleTime*time.Second - 2*interval
 
 // readConnections finds the open connections and the last use of all services. It takes the load balancer's counts, and checks them
 // by a scan from time to time, or at once if the result must be exact.
@@ -87,7 +91,8 @@ func (m *Meter) serviceOf(backend address, called netip.Addr, relayed bool) (_ *
 func (m *Meter) scanIsDue() bool {
 	rested := !time.Now().Before(m.nextScan)
 	for _, s := range m.services {
-		if s.after > 0 && s.hasFlows && (rested || s.open == 0 && time.Since(s.used) >= s.after/2) {
+		urgent := s.open == 0 && (time.Since(s.used) >= s.after/2 || time.Since(m.scanned) >= flowPause)
+		if s.after > 0 && s.hasFlows && (rested || urgent) {
 			return true
 		}
 		if rested && s.countsConnections() && s.counted > 0 {
