@@ -111,6 +111,30 @@ func TestShortcut(t *testing.T) {
 	}
 }
 
+// The programs keep 1,024 decisions. Connections that share a place must not get each other's packets.
+func TestMoreConnectionsThanDecisions(t *testing.T) {
+	parallel(t)
+	l := newLab(t, 2)
+	a, remote := l.pair()
+	local := l.nodes[0].container().join(userNetwork(1), "10.0.1.4")
+	l.settle(a, remote, local)
+	l.echo(remote.ns)
+	l.echo(local.ns)
+	var open []net.Conn
+	for i := range 2048 {
+		c, err := dial(a.ns, "tcp", fmt.Sprintf("10.0.1.%d:7", 3+i%2), patience)
+		l.check(err)
+		t.Cleanup(func() { _ = c.Close() })
+		_, err = fmt.Fscanln(c, new(string))
+		l.check(err)
+		open = append(open, c)
+	}
+	for _, c := range slices.Repeat(open, 3) {
+		l.check(c.SetDeadline(time.Now().Add(patience)))
+		l.check(exchange(c, 16))
+	}
+}
+
 // flood sends TCP segments of one connection until the test ends. Unlike a real connection, it does not pause if they are lost.
 func (l *lab) flood(ns, to string) {
 	l.t.Helper()

@@ -62,3 +62,12 @@ func (t EndpointTable) All() (map[EndpointKey]Endpoint, error) {
 		}
 	})
 }
+
+// Each is like that of Table.
+func (t EndpointTable) Each(visit func(EndpointKey, Endpoint)) error {
+	all, err := t.All()
+	for k, v := range all {
+		visit(k, v)
+	}
+	return err
+}

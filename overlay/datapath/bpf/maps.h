@@ -116,7 +116,7 @@ struct {
 #define ENCRYPTED_BARE 2   /* directly in WireGuard */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
-	__uint(max_entries, 16384);
+	__uint(max_entries, 32768); /* a cluster may have 20,000 networks */
 	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, __u32);
 	__type(value, __u32);
