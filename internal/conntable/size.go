@@ -75,39 +75,3 @@ func (l Limit) Apply(spec *ebpf.CollectionSpec, entries uint32) error {
 	}
 	return nil
 }
-
-// Holding returns l, or a higher limit if a table of that size could not take over the entries of the map that is pinned at path.
-func (l Limit) Holding(path string, entries uint32) Limit {
-	m, err := ebpf.LoadPinnedMap(path, nil)
-	if err != nil {
-		return l
-	}
-	defer m.Close()
-	if m.MaxEntries() <= entries*l.Capacity() {
-		return l
-	}
-	const direction = 37 // its offset in struct flow_key; no connection has two entries of the same direction
-	var found [2]Limit
-	Entries(path, func(key []byte) {
-		if len(key) > direction {
-			found[key[direction]&1]++
-		}
-	})
-	return max(l, max(found[0], found[1])*3/2) // with room for new ones
-}
-
-// Entries counts the entries of a pinned map with any layout, or returns zero if there is none. visit may be nil.
-func Entries(path string, visit func(key []byte)) (n uint32) {
-	m, err := ebpf.LoadPinnedMap(path, nil)
-	if err != nil {
-		return 0
-	}
-	defer m.Close()
-	for key, _ := m.NextKeyBytes(nil); key != nil && n < m.MaxEntries(); key, _ = m.NextKeyBytes(key) {
-		n++
-		if visit != nil {
-			visit(key)
-		}
-	}
-	return n
-}

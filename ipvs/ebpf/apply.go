@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -145,12 +146,9 @@ func (t *table) putBackend(of entry, b ipvs.Backend, onProbation bool) error {
 	}
 	want := health{Limit: uint32(of.id.EjectAfter), Window: of.id.EjectWithin}
 	if onProbation && want.Limit > 0 {
-		now, err := secondsSinceBoot()
-		if err != nil {
-			return err
-		}
+		now := conntable.Now()
 		for i := range want.Streaks {
-			want.Streaks[i] = streak{want.Limit - 1, uint32(now)}
+			want.Streaks[i] = streak{want.Limit - 1, now}
 			want.Trial |= 1 << i
 		}
 	}

@@ -136,18 +136,7 @@ func (c Config) pinned(name string) []string {
 
 // connectionLimit returns the configured limit, or a higher one if more connections are open.
 func (c Config) connectionLimit() uint32 {
-	want := conntable.Limit(c.Connections)
-	if want == 0 {
-		want = conntable.DefaultLimit()
-	}
-	limit := want
-	for _, path := range c.pinned(balanceMapFlows) {
-		limit = limit.Holding(path, entriesPerConnection)
-	}
-	if limit > want {
-		c.Logger.Warn("connection limit raised until the next start, to keep all open connections", "configured", want, "limit", limit)
-	}
-	return uint32(limit)
+	return uint32(conntable.Limit(c.Connections).Holding(c.pinned(balanceMapFlows), entriesPerConnection, c.Logger))
 }
 
 // backendsBefore returns the size that the growing maps need for the state of an earlier process, or minBackends if there is none.
@@ -158,7 +147,7 @@ func (c Config) backendsBefore() uint32 {
 	}
 	size := uint32(minBackends)
 	for _, path := range c.pinned(balanceMapServices) { // their IDs must fit before the maps can grow
-		for n := conntable.Entries(path, nil); n > size/backendsPerService; {
+		for n := conntable.Entries(path); n > size/backendsPerService; {
 			size *= growth
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -31,7 +32,8 @@ func (b *Balancer) Contacts(visit func(Contact)) error {
 	b.mu.Lock()
 	flows := b.objects.Flows
 	b.mu.Unlock()
-	now, err := secondsSinceBoot()
+	var err error
+	now := int64(conntable.Now())
 	for k, f := range all[flowKey, flow](flows, &err) {
 		published, forward := f.Flags&flowIngress != 0, k.Direction == forwardFlow
 		if f.Service == 0 && !published {

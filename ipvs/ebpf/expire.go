@@ -82,6 +82,13 @@ func (s *sweep) expireAffinities() (err error) {
 	if err != nil {
 		return err
 	}
-	expired := func(k affinityKey, v affinity) bool { return int64(s.idle(v.Seen)) > int64(seconds[k.Service]) }
-	return errors.Join(expire(s.maps.Affinities, expired), expire(s.maps.Unproven, expired))
+	for _, m := range []*ebpf.Map{s.maps.Affinities, s.maps.Unproven} {
+		var entries uint32
+		err = errors.Join(err, expire(m, func(k affinityKey, v affinity) bool {
+			entries++
+			return int64(s.idle(v.Seen)) > int64(seconds[k.Service])
+		}))
+		s.affinitiesFull = s.affinitiesFull || entries >= m.MaxEntries()
+	}
+	return err
 }

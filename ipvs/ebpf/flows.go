@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -40,21 +41,11 @@ type Flow struct {
 // Flows returns the connections that this node balances, sorted by service and client. They include
 // recently closed ones. It reads the whole table; Uses is much cheaper.
 func (b *Balancer) Flows() ([]Flow, error) {
-	keys := map[uint32]ipvs.Key{}
-	b.mu.Lock()
-	names, flows := b.names, b.objects.Flows
 	var err error
-	for k, v := range all[serviceKey, service](b.objects.Services, &err) {
-		keys[v.ID] = k.key()
-	}
+	b.mu.Lock()
+	names, flows, keys := b.names, b.objects.Flows, b.objects.serviceKeys(&err)
 	b.mu.Unlock()
-	if err != nil {
-		return nil, fmt.Errorf("load balancer services: %w", err)
-	}
-	now, err := secondsSinceBoot()
-	if err != nil {
-		return nil, err
-	}
+	now := int64(conntable.Now())
 	var out []Flow
 	for k, f := range all[flowKey, flow](flows, &err) {
 		if k.Direction == forwardFlow && f.Service != 0 {
@@ -67,6 +58,15 @@ func (b *Balancer) Flows() ([]Flow, error) {
 	}
 	slices.SortFunc(out, compareFlows)
 	return out, nil
+}
+
+// serviceKeys returns the keys of all services by their IDs.
+func (o *objects) serviceKeys(err *error) map[uint32]ipvs.Key {
+	keys := map[uint32]ipvs.Key{}
+	for k, v := range all[serviceKey, service](o.Services, err) {
+		keys[v.ID] = k.key()
+	}
+	return keys
 }
 
 func flowOf(k flowKey, f flow, key ipvs.Key, name string, now int64) Flow {

@@ -133,12 +133,3 @@ func ignoreMissing(err error) error {
 	}
 	return err
 }
-
-// secondsSinceBoot returns the time by the clock of the programs.
-func secondsSinceBoot() (int64, error) {
-	var clock unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &clock); err != nil {
-		return 0, fmt.Errorf("time since boot: %w", err)
-	}
-	return clock.Sec, nil
-}

@@ -104,15 +104,21 @@ func migratePair(from, to *ebpf.Map, k, v []byte, value conversion) error {
 	}
 	_, keyErr := binary.Decode(k, binary.NativeEndian, &c.key)
 	_, valueErr := binary.Decode(v, binary.NativeEndian, &c.flow)
-	otherKey := c.opposite(c.key)
-	other, err := from.LookupBytes(&otherKey)
-	switch {
-	case other == nil:
+	other := tracked{key: c.opposite(c.key)}
+	old, err := from.LookupBytes(&other.key)
+	if old == nil {
 		return errors.Join(keyErr, valueErr, err, ifNew(to, k, v))
-	case c.key.Direction == forwardFlow: // the reverse entry comes first, or the programs would restore it
-		return errors.Join(ifNew(to, &otherKey, value.of(other)), ifNew(to, k, v))
 	}
-	return errors.Join(ifNew(to, k, v), ifNew(to, &otherKey, value.of(other)))
+	_, err = binary.Decode(value.of(old), binary.NativeEndian, &other.flow)
+	front, back := c, other
+	if c.key.Direction == reverseFlow {
+		front, back = other, c
+	}
+	if int32(front.Seen-back.Seen) > 0 { // releases up to e07b89ce noted the client's packets only in the forward entry
+		back.Seen = front.Seen
+	}
+	// The reverse entry comes first, or the programs would restore it.
+	return errors.Join(err, ifNew(to, &back.key, &back.flow), ifNew(to, &front.key, &front.flow))
 }
 
 // conversion converts keys or values of another layout.

@@ -30,12 +30,12 @@ type mover struct {
 func (b *Balancer) move(do func(*mover)) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	now, err := secondsSinceBoot()
-	if err == nil && b.held == nil {
+	var err error
+	if b.held == nil {
 		err = b.rereadLocked()
 	}
 	if err == nil {
-		m := &mover{table: b.held, now: uint32(now)}
+		m := &mover{table: b.held, now: conntable.Now()}
 		do(m)
 		err = m.err
 	}

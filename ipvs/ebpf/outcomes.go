@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -63,7 +64,8 @@ type tally struct {
 
 // Traffic returns what has happened since its previous call. Only one goroutine may call it.
 func (b *Balancer) Traffic() ([]*Traffic, error) {
-	now, err := secondsSinceBoot()
+	var err error
+	now := int64(conntable.Now())
 	b.mu.Lock()
 	byID, flows, since := b.countLocked(&err), b.objects.Flows, b.tally.second
 	b.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -64,7 +65,7 @@ func TestOverflowOfAffinitiesKeepsClientsWithTheirBackends(t *testing.T) {
 	for host := range first {
 		first[host] = call(host, 1)
 	}
-	r.sweep()
+	r.want("a warning", r.sweep().affinitiesFull)
 	for host := 0; host < len(first); host += 97 {
 		if got := call(host, 2); got != first[host] {
 			t.Fatalf("client %d has moved from %v to %v", host, first[host], got)
@@ -127,4 +128,44 @@ func TestOverflowOfSocketsSparesTCP(t *testing.T) {
 	if key, err := r.b.objects.Sockets.NextKeyBytes(nil); key != nil || err != nil {
 		t.Errorf("want no idle translations in a full map, got %x, %v", key, err)
 	}
+}
+
+// Resolvers ignore a response from another address than the one that they have asked.
+func TestOverflowOfLoopbackSocketsKeepsTheSourceOfResponses(t *testing.T) {
+	const node, asked = "127.0.0.2", "127.0.0.1:8080"
+	r := newOwnRig(t)
+	led, err := ebpf.LoadPinnedMap(filepath.Join(layoutDir(r.b.config.PinDir), localMapLed), nil)
+	r.must(err)
+	defer led.Close()
+	r.inContainer(ipvs.ClientAddr{}, func() (err error) { // the namespace stands for the node
+		r.b.netns, err = netnsCookie()
+		if err := errors.Join(err, r.b.Set(publishedState(node, ipvs.UDP, backend(task)))); err != nil {
+			return err
+		}
+		server, err := net.ListenPacket("udp4", node+":8080")
+		if err != nil {
+			return err
+		}
+		defer server.Close()
+		c, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(ap(asked)))
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		for range 4 * led.MaxEntries() {
+			other, err := net.Dial("udp4", asked)
+			if err != nil {
+				return err
+			}
+			other.Close()
+		}
+		_, err = server.WriteTo([]byte("x"), c.LocalAddr())
+		if err := errors.Join(err, c.SetDeadline(time.Now().Add(30*time.Second))); err != nil {
+			return err
+		}
+		if _, from, err := c.ReadFromUDPAddrPort(make([]byte, 1)); err != nil || from != ap(asked) {
+			t.Errorf("the response comes from %v, want %s; %v", from, asked, err)
+		}
+		return nil
+	})
 }

@@ -51,7 +51,9 @@ type sweep struct {
 	doubts   int
 	loads    map[backendKey]int32
 	uses     useRecount
-	err      error
+	// affinitiesFull reports that there was no room for the affinities of further clients.
+	affinitiesFull bool
+	err            error
 }
 
 func (s *sweep) run() error {
@@ -191,17 +193,7 @@ func (s *sweep) removeConnection(c tracked) bool {
 	if c.relayed() || s.maps.Flows.Lookup(&other.key, &other.flow) != nil || other.opposite(other.key) != c.key {
 		return s.remove(c)
 	}
-	if c.key.Direction == forwardFlow {
-		return false
-	}
-	if s.idle(other.Seen)+1 < s.idle(c.Seen) { // earlier versions noted the client's packets only there
-		latest := c
-		latest.Seen = other.Seen
-		if !s.hasExpired(latest) {
-			return false
-		}
-	}
-	if !s.remove(c) {
+	if c.key.Direction == forwardFlow || !s.remove(c) {
 		return false
 	}
 	s.remove(other) // if a packet has changed it, the programs restore the reverse entry

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/internal/tick"
 )
@@ -30,7 +32,7 @@ func (b *Balancer) startSweepsLocked() {
 
 func (b *Balancer) sweepRegularly(ctx context.Context) {
 	var schedule conntable.Schedule
-	probed := time.Now()
+	probed, hourly := time.Now(), rate.Sometimes{Interval: time.Hour}
 	for first := true; first || tick.Sleep(ctx, conntable.SweepInterval); first = false {
 		if !b.miscounted.Swap(false) && !schedule.Due(b.connections()) {
 			continue
@@ -49,6 +51,9 @@ func (b *Balancer) sweepRegularly(ctx context.Context) {
 		}
 		if err != nil {
 			s.log.Warn("cannot remove expired connections", "error", err)
+		}
+		if s.affinitiesFull {
+			hourly.Do(func() { s.log.Warn("affinity table full, further clients keep their task only until the tasks change") })
 		}
 	}
 }

@@ -46,7 +46,7 @@ type Use struct {
 // Uses returns the numbers of connections. The programs count them, so the cost does not depend on those numbers.
 func (b *Balancer) Uses() ([]Use, error) {
 	b.mu.Lock()
-	o, names, keys := b.objects, b.names, map[uint32]ipvs.Key{}
+	o, names := b.objects, b.names
 	b.mu.Unlock()
 	var err error
 	counted := maps.Collect(all[useKey, use](o.Uses, &err))
@@ -56,9 +56,7 @@ func (b *Balancer) Uses() ([]Use, error) {
 	if len(counted) >= int(o.Uses.MaxEntries()) {
 		addUncounted(counted, o.Flows, &err)
 	}
-	for k, v := range all[serviceKey, service](o.Services, &err) {
-		keys[v.ID] = k.key()
-	}
+	keys := o.serviceKeys(&err)
 	if err != nil {
 		return nil, fmt.Errorf("load balancer connections: %w", err)
 	}

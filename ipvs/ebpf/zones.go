@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -35,13 +36,13 @@ func hasDistant(s ipvs.Service) bool {
 func (b *Balancer) failingZones() (out []ipvs.Suspect, next time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	now, err := secondsSinceBoot()
-	if err != nil || b.held == nil {
+	now := conntable.Now()
+	if b.held == nil {
 		return nil, next
 	}
 	for _, e := range b.held.held {
 		if hasDistant(e.Service) {
-			out, next = append(out, b.held.failingZone(e, uint32(now))...), time.Now().Add(zoneInterval)
+			out, next = append(out, b.held.failingZone(e, now)...), time.Now().Add(zoneInterval)
 		}
 	}
 	return out, next

@@ -71,6 +71,9 @@ func OpenBalancer(cfg BalancerConfig, o *overlay.Overlay, path Datapath) (*Balan
 	}
 	if path.Driver == overlay.DriverBridge {
 		b.edgeBalancer = uncounted{nat.New()}
+		if cfg.Connections != 0 {
+			cfg.Logger.Warn("--max-connections has no effect without eBPF, set the sysctl net.netfilter.nf_conntrack_max instead")
+		}
 	} else {
 		b.former = nat.New()
 		b.edgeBalancer, err = ebpf.New(ebpf.Config{

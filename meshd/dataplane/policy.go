@@ -53,7 +53,7 @@ func (cfg KernelConfig) newPolicy(o *overlay.Overlay, path Datapath, files *poli
 	if path.Driver == overlay.DriverBridge {
 		c.Filter, c.Watch, supported = table.Wrap(policyfilter.New(plan.ResolverPort)), policyfilter.Watch, policyfilter.CanEnforce
 	} else {
-		p.programs = ebpf.New(o, conntable.Limit(cfg.Balancer.Connections))
+		p.programs = ebpf.New(o, conntable.Limit(cfg.Balancer.Connections), log)
 		p.programs.Sockets = socketsOf(o)
 		c.Filter = table.Wrap(p.programs)
 	}

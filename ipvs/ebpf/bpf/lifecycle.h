@@ -29,18 +29,6 @@ __noinline int prove(struct flow *f)
 	return 0;
 }
 
-/* completes reports whether a packet shows that the handshake is complete: see may_assure. */
-static __always_inline int completes(const struct packet *p, const struct flow *f, enum sender from)
-{
-	int accepted = f->flags & FLOW_WATCHED || f->awaited; /* zero is a sequence number, too */
-
-	if (p->tcp_flags & (TCP_SYN | TCP_RST))
-		return 0;
-	if (from == CLIENT)
-		return accepted && f->awaited == p->ack;
-	return !is_bare_ack(p) || (accepted && bpf_ntohl(p->ack) != f->tracking.expected);
-}
-
 /*
  * note_handshake follows the handshake of the REVERSE entry s->other. It returns non-zero if the client's last ACK must wait
  * for room in the table. The backend then repeats its SYN|ACK, as it does when its accept queue is full.
@@ -49,6 +37,7 @@ __noinline int note_handshake(struct flow *f, __u32 from)
 {
 	struct scratch *s = get_scratch();
 	__be32 awaited;
+	int accepted;
 
 	if (!s || !f)
 		return 0;
@@ -60,7 +49,8 @@ __noinline int note_handshake(struct flow *f, __u32 from)
 		if (s->key.direction == REVERSE)
 			f->flags |= FLOW_WATCHED;
 	}
-	if (f->flags & FLOW_ASSURED || !completes(&s->p, f, from))
+	accepted = f->flags & FLOW_WATCHED || f->awaited; /* zero is a sequence number, too */
+	if (f->flags & FLOW_ASSURED || !completes(&f->tracking, &s->p, from, accepted, bpf_ntohl(f->awaited)))
 		return 0;
 	if (from == CLIENT && is_queued(f) && !has_room(client_of(&s->other, f), from_outside(f->flags)))
 		return -1;

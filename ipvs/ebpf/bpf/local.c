@@ -32,7 +32,7 @@ struct led_key {
 	__u16 pad[3];
 };
 
-/* The loopback address that a process connected to, by socket. */
+/* The loopback addresses that UDP sockets have sent to. A socket carries that of its first port itself, see dialled. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, 4096);
@@ -74,9 +74,15 @@ static __always_inline int is_node_port(struct bpf_sock_addr *ctx, const struct 
 
 static __always_inline void note_asked(struct bpf_sock_addr *ctx, const struct mesh_addr *asked)
 {
+	struct dialled *d = dialled_by(ctx, BPF_SK_STORAGE_GET_F_CREATE);
 	struct led_key k = key_of(ctx);
 
-	bpf_map_update_elem(&led, &k, asked, BPF_ANY);
+	if (d && (!d->port || d->port == k.port)) {
+		d->asked.addr = *asked;
+		d->port = k.port;
+	} else {
+		bpf_map_update_elem(&led, &k, asked, BPF_ANY);
+	}
 }
 
 /* loopback_target returns the IPv4 address that replaces a loopback address, or zero if it stays. */
@@ -95,12 +101,14 @@ static __always_inline __be32 loopback_target(struct bpf_sock_addr *ctx, const s
 static __always_inline struct mesh_addr *asked_loopback(struct bpf_sock_addr *ctx, const struct mesh_addr *peer)
 {
 	struct node *n = this_node();
+	struct dialled *d;
 	struct led_key k;
 
 	if (!is_node_port(ctx, n) || !(is_v4(peer) ? peer->w[3] == n->addr4 : same_addr(peer, &n->addr6)))
 		return NULL;
 	k = key_of(ctx);
-	return bpf_map_lookup_elem(&led, &k);
+	d = dialled_by(ctx, 0);
+	return d && d->port == k.port ? &d->asked.addr : bpf_map_lookup_elem(&led, &k);
 }
 
 static __always_inline struct mesh_addr addr4_of(struct bpf_sock_addr *ctx)

@@ -1,6 +1,8 @@
 package ebpf
 
 import (
+	"errors"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/internal/conntable"
@@ -13,7 +15,7 @@ func (f *Filter) Connections() ([]policy.Connection, error) {
 		return nil, nil
 	}
 	var connections []policy.Connection
-	now := seconds()
+	now := conntable.Now()
 	err := f.kernel.flows.Each(func(k flowKey, v flow) {
 		// The programs ignore an expired flow, but a TCP connection passes until it is swept.
 		if v.Flags&flowEnded == 0 && (k.Protocol == unix.IPPROTO_TCP || !expired(k, v, now, false)) {
@@ -31,7 +33,7 @@ func (f *Filter) Track(connections []policy.Connection) error {
 	if err := f.load(); err != nil {
 		return err
 	}
-	now := seconds()
+	now := conntable.Now()
 	f.schedule = conntable.Schedule{} // the next sweep counts the changes
 	for _, c := range connections {
 		k := keyOf(c)
@@ -52,7 +54,7 @@ func (f *Filter) End(connections []policy.Connection) error {
 	if f.kernel == nil || len(connections) == 0 {
 		return nil
 	}
-	now := seconds()
+	now := conntable.Now()
 	f.schedule = conntable.Schedule{} // the next sweep counts the changes
 	for _, c := range connections {
 		var err error
@@ -61,17 +63,10 @@ func (f *Filter) End(connections []policy.Connection) error {
 		} else {
 			err = f.kernel.flows.Delete(keyOf(c))
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, unix.E2BIG) { // without an entry, the rules decide about each packet
 			return err
 		}
 	}
 	awaitDecisions()
 	return nil
-}
-
-// seconds returns the time on the programs' clock.
-func seconds() uint32 {
-	var t unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC_COARSE, &t) // it fails only for unknown clocks
-	return uint32(t.Sec)
 }

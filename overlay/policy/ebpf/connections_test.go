@@ -14,6 +14,7 @@ func TestPackets(t *testing.T) {
 	for name, test := range map[string]func(*rig, family){
 		"close": testClose, "reset": testReset, "without SYN": testWithoutSYN, "end": testEnd, "expiry": testExpiry, "echo": testEcho,
 		"errors": testErrors, "fragments": testFragments, "options": testOptions, "resolver": testResolver, "unknown": testUnknown,
+		"missed ACK": testMissedACK,
 	} {
 		for _, f := range []family{4, 6} {
 			t.Run(fmt.Sprintf("%s/IPv%d", name, f), func(t *testing.T) {
@@ -47,6 +48,20 @@ func testReset(r *rig, f family) {
 	r.wantTracked(1)
 	r.want(passed, "reset by the container", p.back().tcp(rst, 1, 0))
 	r.wantTracked(0)
+}
+
+// While one version replaces another, the client's last ACK may pass the former programs.
+func testMissedACK(r *rig, f family) {
+	live := f.in(ingress, policy.TCP, stranger, 80)
+	forged := live.fromPort(1)
+	for _, p := range []packet{live, forged} {
+		r.want(passed, "handshake", p.tcp(syn, 0, 0), p.back().tcp(syn|ack, 0, 1))
+	}
+	r.want(passed, "acknowledgement of data", live.back().tcp(ack, 1, 100))
+	r.want(passed, "wrong guess, and its rejection", forged.tcp(ack, 777, 777), forged.back().tcp(ack, 1, 1))
+	r.age(conntable.IdleTime + 1)
+	r.wantTracked(1)
+	r.want(passed, "quiet connection", live.tcp(ack, 100, 1))
 }
 
 func testWithoutSYN(r *rig, f family) {

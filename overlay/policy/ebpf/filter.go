@@ -1,9 +1,9 @@
 package ebpf
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -45,11 +45,10 @@ type Filter struct {
 const readPause = 100
 
 // New returns a filter with room for so many connections, or with the default for zero. It loads nothing until there is a policy.
-func New(p Pipeline, limit conntable.Limit) *Filter {
-	f := &Filter{pipeline: p, spec: loadPolicy, limit: cmp.Or(limit, conntable.DefaultLimit())}
-	for _, name := range []string{policyMapFlows, formerFlows} {
-		f.limit = f.limit.Holding(filepath.Join(f.dir(), name), 1)
-	}
+func New(p Pipeline, limit conntable.Limit, log *slog.Logger) *Filter {
+	f := &Filter{pipeline: p, spec: loadPolicy}
+	pins := []string{filepath.Join(f.dir(), policyMapFlows), filepath.Join(f.dir(), formerFlows)}
+	f.limit = limit.Holding(pins, 1, log.With("table", "policy"))
 	return f
 }
 

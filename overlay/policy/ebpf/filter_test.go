@@ -12,6 +12,7 @@ import (
 
 	"github.com/cilium/ebpf"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/policytest"
@@ -174,9 +175,9 @@ func TestUpgradeKeepsConnections(t *testing.T) {
 	defer former.Close()
 	r.must(former.Pin(filepath.Join(r.dir(), "flows")))
 	open, halfClosed, udp := v4.out(network, policy.TCP, db, 1), v4.out(network, policy.TCP, db, 2), v4.out(network, policy.UDP, db, 3)
-	r.must(former.Put(keyOf(open.Connection), [6]uint32{2048, seconds() - 86400}))
-	r.must(former.Put(keyOf(halfClosed.Connection), [6]uint32{2048, seconds() - 3600, 2, 2}))
-	r.must(former.Put(keyOf(udp.Connection), [6]uint32{0, seconds()}))
+	r.must(former.Put(keyOf(open.Connection), [6]uint32{2048, conntable.Now() - 86400}))
+	r.must(former.Put(keyOf(halfClosed.Connection), [6]uint32{2048, conntable.Now() - 3600, 2, 2}))
+	r.must(former.Put(keyOf(udp.Connection), [6]uint32{0, conntable.Now()}))
 	if !r.Inherited() {
 		t.Error("the filter does not expect to take over the connections")
 	}

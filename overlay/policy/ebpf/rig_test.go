@@ -1,6 +1,7 @@
 package ebpf
 
 import (
+	"log/slog"
 	"net/netip"
 	"path/filepath"
 	"testing"
@@ -62,7 +63,7 @@ func newRig(t testing.TB) *rig {
 		r.must(r.stages.Put(slot, p))
 		p.Close()
 	}
-	r.Filter = New(r, 1<<16)
+	r.Filter = New(r, 1<<16, slog.Default())
 	t.Cleanup(func() { r.Close(); r.stages.Close(); r.out.Close(); r.in.Close() })
 	return r
 }

@@ -25,7 +25,7 @@ func (f *Filter) sweepIfDue() error {
 
 // sweep removes the connections that have expired, and corrects the counts.
 func (k *kernel) sweep(list conntable.ListSockets) error {
-	now, stale, sockets := seconds(), map[flowKey]flow{}, k.table.Sockets(list)
+	now, stale, sockets := conntable.Now(), map[flowKey]flow{}, k.table.Sockets(list)
 	scan := func(found *conntable.Counts, crowded bool) error {
 		return k.flows.Each(func(key flowKey, v flow) {
 			found.Add(v.Tracking)

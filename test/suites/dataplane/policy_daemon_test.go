@@ -1,6 +1,8 @@
 package dataplane
 
 import (
+	"log/slog"
+
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/nft/policyfilter"
 	"github.com/meshd/meshd/overlay/policy"
@@ -15,7 +17,7 @@ func openFilter(o *overlay.Overlay, driver overlay.Driver) policy.Filter {
 	if driver == overlay.DriverBridge {
 		return policyfilter.New(policyResolver)
 	}
-	return ebpf.New(o, 0)
+	return ebpf.New(o, 0, slog.Default())
 }
 
 // filterCall is a call of a daemon's filter.

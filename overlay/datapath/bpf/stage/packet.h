@@ -278,17 +278,4 @@ enum sender {
 	BACKEND = 1,
 };
 
-/*
- * may_assure reports whether a packet may assure its connection. A TCP client has to prove that it receives the backend's
- * packets, which a forged source does not: it acknowledges the sequence number of the SYN|ACK, or the
- * backend sends it data. Other packets of the backend prove nothing. A backend that waits for the end of the
- * handshake answers any segment outside the window by an ACK (RFC 9293 3.10.7.4).
- */
-static __always_inline int may_assure(const struct packet *p, enum sender from)
-{
-	if (p->proto == IPPROTO_UDP)
-		return 1;
-	return !(p->tcp_flags & (TCP_SYN | TCP_RST)) && (from == CLIENT || has_payload(p));
-}
-
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0 */
 /*
- * The end of a TCP connection. It is closed when both FINs are acknowledged, or when one end has reset it. Until then it may carry data.
+ * The handshake and the end of a TCP connection. It is closed when both FINs are acknowledged, or when one end has reset it. Until then it may carry data.
  *
  * The NEAR end is a container, whose packets nobody can forge. The FAR end may be outside the cluster.
  */
@@ -53,6 +53,22 @@ static __always_inline void reopen(struct tracking *t)
 static __always_inline int is_bare_ack(const struct packet *p)
 {
 	return p->proto == IPPROTO_TCP && !(p->tcp_flags & (TCP_SYN | TCP_FIN | TCP_RST)) && !has_payload(p);
+}
+
+/*
+ * completes reports whether a segment shows that the handshake is complete. The client has to prove that it receives the server's
+ * packets, which a forged source does not. So it acknowledges the SYN|ACK, or the server sends data or acknowledges some. Other
+ * segments prove nothing: during the handshake, a server responds to anything outside the window by an ACK (RFC 9293 3.10.7.4).
+ *
+ * If the SYN|ACK was seen, `accepted` is set. `awaited` then acknowledges it, and t->expected is what it has acknowledged itself.
+ */
+static __always_inline int completes(const struct tracking *t, const struct packet *p, enum sender from, int accepted, __u32 awaited)
+{
+	if (p->tcp_flags & (TCP_SYN | TCP_RST))
+		return 0;
+	if (from == CLIENT)
+		return accepted && bpf_ntohl(p->ack) == awaited;
+	return !is_bare_ack(p) || (accepted && bpf_ntohl(p->ack) != t->expected);
 }
 
 /* is_tickle reports whether the packet only asks if a connection still exists. It is no sign of life. */

@@ -142,21 +142,20 @@ __noinline int track(__u32 origin)
 __noinline int note_handshake(struct flow *f)
 {
 	struct scratch *s = get_scratch();
+	enum sender from;
 
 	if (!s || !f)
 		return 0;
-	if (!from_client(s, f)) {
-		if (accepts(&s->p)) {
-			f->awaited = bpf_ntohl(s->p.seq) + 1;
-			f->flags |= FLOW_ACCEPTED;
-		}
-		if (!may_assure(&s->p, BACKEND))
-			return 0;
-	} else if (!may_assure(&s->p, CLIENT) || !(f->flags & FLOW_ACCEPTED) || f->awaited != bpf_ntohl(s->p.ack)) {
-		return 0;
-	} else if (is_queued(f) && !has_room(client_of(&s->key, f), f->flags & FLOW_OUTSIDE)) {
-		return -1;
+	from = from_client(s, f) ? CLIENT : BACKEND;
+	if (from == BACKEND && accepts(&s->p)) {
+		f->awaited = bpf_ntohl(s->p.seq) + 1;
+		f->flags |= FLOW_ACCEPTED;
+		note_expected(&f->tracking, &s->p);
 	}
+	if (!completes(&f->tracking, &s->p, from, f->flags & FLOW_ACCEPTED, f->awaited))
+		return 0;
+	if (from == CLIENT && is_queued(f) && !has_room(client_of(&s->key, f), f->flags & FLOW_OUTSIDE))
+		return -1;
 	f->flags |= FLOW_ASSURED;
 	return 0;
 }
