@@ -2,7 +2,6 @@ package ebpf
 
 import (
 	"maps"
-	"slices"
 
 	"github.com/meshd/meshd/ipvs"
 )
@@ -45,15 +44,4 @@ func (t *table) readGroups(err *error) {
 		e.broken = !ok || g != groupOf(e.Service)
 		t.held[key] = e
 	}
-}
-
-// maglevTable returns the same table for all ports of a group, so that nodes agree whichever port a client calls first.
-func maglevTable(s ipvs.Service, backends []ipvs.Backend) []int {
-	if s.AffinityGroup != 0 {
-		backends = slices.Clone(backends)
-		for i := range backends {
-			backends[i].Port = 0
-		}
-	}
-	return ipvs.MaglevTable(backends)
 }

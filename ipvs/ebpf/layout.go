@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/ipvs/ebpf/internal/slots"
 )
 
 // The structures of bpf/desired.h, with the same names. Ports are in network byte order.
@@ -306,3 +307,12 @@ func (c *counters) add(o counters) {
 
 // failures are those of enum failure, in order.
 func failures() []ipvs.Failure { return []ipvs.Failure{ipvs.NoAnswer, ipvs.CutShort} }
+
+func slotsOf(s ipvs.Service) []slot {
+	backends := slots.Of(s)
+	out := make([]slot, len(backends))
+	for i, b := range backends {
+		out[i] = slot{Addr: addrOf(b.Addr), Port: portOf(b.Port), Weight: max(b.Weight, 1)}
+	}
+	return out
+}

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/internal/tick"
-	"github.com/meshd/meshd/overlay/link"
 )
 
 // Arrival says which packets of a peer this node has accepted.
@@ -79,7 +78,7 @@ func parseMessage(b []byte) (m message, ok bool) {
 
 // tap is a place where messages are received.
 type tap struct {
-	// ifindex and protocol are those of link.PacketFilter. The message begins at offset.
+	// ifindex and protocol are those of packetFilter. The message begins at offset.
 	ifindex  int
 	protocol uint16
 	offset   int
@@ -127,7 +126,7 @@ func exchange(ctx context.Context, local netip.Addr, taps []tap, send map[netip.
 
 // receive calls got for each message until ctx ends.
 func (t tap) receive(ctx context.Context, got func(m message, packet []byte)) error {
-	s, err := link.Listen(link.PacketFilter{Ifindex: t.ifindex, Protocol: t.protocol, Offset: uint32(t.offset), Word: binary.BigEndian.Uint32([]byte(magic))})
+	s, err := openReceiver(packetFilter{Ifindex: t.ifindex, Protocol: t.protocol, Offset: uint32(t.offset), Word: binary.BigEndian.Uint32([]byte(magic))})
 	if err != nil {
 		return err
 	}

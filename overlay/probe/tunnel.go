@@ -38,7 +38,7 @@ type Tunnel struct {
 // Run sends frames to each peer until ctx ends, and returns what arrived from them. The peers must do the same at the same time.
 // Errors of sending are ignored: what cannot be sent does not arrive, and the peer reports that.
 func (t Tunnel) Run(ctx context.Context) (map[netip.Addr]Arrival, error) {
-	frames, err := link.OpenSender()
+	frames, err := openSender()
 	if err != nil {
 		return nil, err
 	}

@@ -40,7 +40,7 @@ const (
 
 // Run is like Tunnel.Run.
 func (w WireGuard) Run(ctx context.Context) (map[netip.Addr]Arrival, error) {
-	packets, err := link.OpenSender()
+	packets, err := openSender()
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package link
+package probe
 
 import (
 	"errors"
@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// PacketFilter selects the packets that a PacketSocket receives.
-type PacketFilter struct {
+// packetFilter selects the packets that a packetSocket receives.
+type packetFilter struct {
 	// Ifindex is the device, or zero for all.
 	Ifindex int
 	// Protocol is an EtherType. Such packets are received after the programs on the device have passed them, and before the
@@ -20,22 +20,22 @@ type PacketFilter struct {
 	Offset, Word uint32
 }
 
-// PacketSocket sends or receives packets on devices, past routes and the packet filter. It requires CAP_NET_RAW.
-type PacketSocket struct{ fd int }
+// packetSocket sends or receives packets on devices, past routes and the packet filter. It requires CAP_NET_RAW.
+type packetSocket struct{ fd int }
 
-// OpenSender opens a PacketSocket that receives nothing.
-func OpenSender() (*PacketSocket, error) { return openPacketSocket(unix.SOCK_RAW) }
+// openSender opens a packetSocket that receives nothing.
+func openSender() (*packetSocket, error) { return openPacketSocket(unix.SOCK_RAW) }
 
-func openPacketSocket(kind int) (*PacketSocket, error) {
+func openPacketSocket(kind int) (*packetSocket, error) {
 	fd, err := unix.Socket(unix.AF_PACKET, kind|unix.SOCK_CLOEXEC, 0) // protocol 0 receives nothing
 	if err != nil {
 		return nil, fmt.Errorf("packet socket: %w", err)
 	}
-	return &PacketSocket{fd}, nil
+	return &packetSocket{fd}, nil
 }
 
-// Listen opens a PacketSocket that receives packets without the link's header.
-func Listen(f PacketFilter) (*PacketSocket, error) {
+// openReceiver opens a packetSocket that receives packets without the link's header.
+func openReceiver(f packetFilter) (*packetSocket, error) {
 	s, err := openPacketSocket(unix.SOCK_DGRAM)
 	if err != nil {
 		return nil, err
@@ -65,12 +65,12 @@ func Listen(f PacketFilter) (*PacketSocket, error) {
 func networkOrder(v uint16) uint16 { return v<<8 | v>>8 }
 
 // Send sends a packet of an EtherType, which begins with the link's header if the device has one. It does not block.
-func (s *PacketSocket) Send(ifindex int, protocol uint16, packet []byte) error {
+func (s *packetSocket) Send(ifindex int, protocol uint16, packet []byte) error {
 	return unix.Sendto(s.fd, packet, unix.MSG_DONTWAIT, &unix.SockaddrLinklayer{Protocol: networkOrder(protocol), Ifindex: ifindex})
 }
 
 // Next waits for a packet, writes it to buf and returns its length, or 0 if none arrived in time.
-func (s *PacketSocket) Next(buf []byte, wait time.Duration) (int, error) {
+func (s *packetSocket) Next(buf []byte, wait time.Duration) (int, error) {
 	fds := []unix.PollFd{{Fd: int32(s.fd), Events: unix.POLLIN}}
 	n, err := unix.Poll(fds, int(max(0, wait.Milliseconds())))
 	if n <= 0 || err != nil {
@@ -87,4 +87,4 @@ func (s *PacketSocket) Next(buf []byte, wait time.Duration) (int, error) {
 }
 
 // Close closes the socket.
-func (s *PacketSocket) Close() error { return unix.Close(s.fd) }
+func (s *packetSocket) Close() error { return unix.Close(s.fd) }

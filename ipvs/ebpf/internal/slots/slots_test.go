@@ -1,4 +1,4 @@
-package ebpf
+package slots
 
 import (
 	"fmt"
@@ -25,11 +25,11 @@ func TestSlotsOfManyBackends(t *testing.T) {
 	} {
 		const backends = 50_000
 		began := time.Now()
-		slots := slotsOf(ipvs.Service{Backends: manyBackends(backends, weight)})
+		slots := Of(ipvs.Service{Backends: manyBackends(backends, weight)})
 		if took := time.Since(began); took > 10*time.Second {
 			t.Errorf("%s: %v", name, took)
 		}
-		seen := map[addr]bool{}
+		seen := map[netip.Addr]bool{}
 		for _, s := range slots {
 			seen[s.Addr] = true
 		}

@@ -1,4 +1,4 @@
-package ebpf
+package cgroup
 
 import (
 	"os"
@@ -16,12 +16,12 @@ func TestCgroupOptions(t *testing.T) {
 		"rw,seclabel,nsdelegate,memory_recursiveprot": {"nsdelegate", "memory_recursiveprot"},
 		`ro,context="a:b:c:s0:c1,c2",favordynmods`:    {"favordynmods"},
 	} {
-		got, mounted := cgroupOptions(v1 + "35 24 0:30 / /sys/fs/cgroup rw,nosuid shared:9 - cgroup2 none " + options + "\n")
+		got, mounted := optionsIn(v1 + "35 24 0:30 / /sys/fs/cgroup rw,nosuid shared:9 - cgroup2 none " + options + "\n")
 		if !mounted || !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, mounted %v; want %q", options, got, mounted, want)
 		}
 	}
-	if _, mounted := cgroupOptions(v1); mounted {
+	if _, mounted := optionsIn(v1); mounted {
 		t.Error("cgroup v1 counts as cgroup2")
 	}
 }
@@ -35,12 +35,12 @@ func TestCgroupRootKeepsTheHostsOptions(t *testing.T) {
 	if err := unix.Mount("", "/sys/fs/cgroup", "", unix.MS_REMOUNT, "nsdelegate,memory_recursiveprot"); err != nil {
 		t.Fatal(err)
 	}
-	_, release, err := cgroupRoot("")
+	_, release, err := Root("")
 	if err != nil {
 		t.Fatal(err)
 	}
 	release()
-	if got, want := hostCgroupOptions(), []string{"nsdelegate", "memory_recursiveprot"}; !slices.Equal(got, want) {
+	if got, want := hostOptions(), []string{"nsdelegate", "memory_recursiveprot"}; !slices.Equal(got, want) {
 		t.Errorf("the host has the options %q, want %q", got, want)
 	}
 }

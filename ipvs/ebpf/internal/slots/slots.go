@@ -1,4 +1,7 @@
-package ebpf
+// Package slots turns the algorithm and the weights of a service into a list of backends.
+//
+// This package is internal to meshd. Other modules should not import it.
+package slots
 
 import (
 	"slices"
@@ -6,9 +9,9 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// slotsOf returns the slots that the programs choose from with equal probability. A backend gets slots in proportion
+// Of returns the slots that the programs choose from with equal probability. A backend gets slots in proportion
 // to its weight, except with LeastConn, which compares connections by weight.
-func slotsOf(s ipvs.Service) []slot {
+func Of(s ipvs.Service) []ipvs.Backend {
 	backends := s.Choosable()
 	var order []int
 	switch s.Algorithm {
@@ -21,12 +24,22 @@ func slotsOf(s ipvs.Service) []slot {
 	default:
 		order = interleave(backends)
 	}
-	out := make([]slot, 0, len(order))
+	out := make([]ipvs.Backend, 0, len(order))
 	for _, i := range order {
-		b := backends[i]
-		out = append(out, slot{Addr: addrOf(b.Addr), Port: portOf(b.Port), Weight: max(b.Weight, 1)})
+		out = append(out, backends[i])
 	}
 	return out
+}
+
+// maglevTable returns the same table for all ports of a group, so that nodes agree whichever port a client calls first.
+func maglevTable(s ipvs.Service, backends []ipvs.Backend) []int {
+	if s.AffinityGroup != 0 {
+		backends = slices.Clone(backends)
+		for i := range backends {
+			backends[i].Port = 0
+		}
+	}
+	return ipvs.MaglevTable(backends)
 }
 
 // maxSlots is the maximum number of slots of a service, unless it has more backends. With higher weights, the shares
