@@ -82,6 +82,6 @@ func (t Table) Status() (Status, error) {
 // Now returns the time on the programs' clock, in seconds since boot.
 func Now() uint32 {
 	var t unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &t) // it fails only for unknown clocks
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC_COARSE, &t) // it fails only for unknown clocks
 	return uint32(t.Sec)
 }

@@ -17,7 +17,10 @@ __noinline __u32 client_of(struct flow_key *k, struct flow *f)
 
 	if (!s || !k || !f)
 		return 0;
-	holder_of(s, k->vni, &f->dst);
+	if (from_outside(f->flags))
+		s->holder = (struct client_key){ .vni = k->vni, .addr = f->dst };
+	else
+		holder_of(s, k->vni, &f->dst);
 	h = mixed(mixed(mixed(client_salt(), s->holder.vni), s->holder.addr.w[0]), s->holder.addr.w[1]);
 	if (f->dst.w[0] == k->src.w[0] && f->dst.w[1] == k->src.w[1]) /* always so with IPv4 */
 		h = mixed(mixed(h, s->holder.addr.w[2]), s->holder.addr.w[3]);

@@ -35,7 +35,7 @@ struct led_key {
 /* The loopback addresses that UDP sockets have sent to. A socket carries that of its first port itself, see dialled. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, 4096);
+	__uint(max_entries, 1024);
 	__type(key, struct led_key);
 	__type(value, struct mesh_addr);
 	PINNED;

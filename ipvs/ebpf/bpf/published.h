@@ -61,39 +61,42 @@ static __always_inline int enters(struct scratch *s)
 }
 
 /*
- * serves finds the service of a published port: for the packet's own address, for processes of the node, or for
- * all addresses. It returns non-zero if there is none.
+ * serves returns the service of a published port: for the packet's own address, for processes of the node, or for
+ * all addresses. It sets k to its key, or returns NULL if there is none.
  */
-static __always_inline int serves(const struct scratch *s, __u16 from, struct service_key *k)
+static __always_inline struct service *serves(const struct scratch *s, __u16 from, struct service_key *k)
 {
+	struct service *service;
+
 	__builtin_memset(k, 0, sizeof(*k));
 	k->vni = s->key.vni;
 	k->port = s->p.dport;
 	k->proto = s->p.proto;
 	k->addr = s->p.dst;
-	if (bpf_map_lookup_elem(&services, k))
-		return 0;
-	if (from & FLOW_FROM_LO) {
+	service = bpf_map_lookup_elem(&services, k);
+	if (!service && from & FLOW_FROM_LO) {
 		k->addr = s->p.v6 ? LOOPBACK6 : v4_mapped(LOOPBACK4);
-		if (bpf_map_lookup_elem(&services, k))
-			return 0;
+		service = bpf_map_lookup_elem(&services, k);
 	}
+	if (service)
+		return service;
 	__builtin_memset(&k->addr, s->p.v6 ? 0xff : 0, sizeof(k->addr));
-	return bpf_map_lookup_elem(&services, k) ? 0 : -1;
+	return bpf_map_lookup_elem(&services, k);
 }
 
 /*
  * returns_directly reports whether the backend's node may answer the client itself. It can use only the tunnel
  * address of this node as the source. It is not in the VPN that a client may have come through.
  */
-static __always_inline int returns_directly(const struct scratch *s, __u16 from)
+static __always_inline int returns_directly(const struct scratch *s, const struct service *service, __u16 from)
 {
-	struct service *service = bpf_map_lookup_elem(&services, &s->service);
-	__u32 *own = bpf_map_lookup_elem(&node_addrs, &s->p.dst);
 	struct backend_key k = { .service = s->flow.service, .addr = s->flow.dst, .port = s->flow.backend_port };
-	__u32 *state;
+	__u32 *own, *state;
 
-	if (from || s->layer3 || s->retried || !service || !(service->local & SERVICE_RETURN) || !own || *own != NODE_ADDR_TUNNEL)
+	if (from || s->layer3 || s->retried || !(service->local & SERVICE_RETURN))
+		return 0;
+	own = bpf_map_lookup_elem(&node_addrs, &s->p.dst);
+	if (!own || *own != NODE_ADDR_TUNNEL)
 		return 0;
 	state = bpf_map_lookup_elem(&backends, &k);
 	return state && !(*state & BACKEND_HERE);
@@ -112,7 +115,9 @@ static __always_inline __u32 note_of(const struct scratch *s, const struct flow 
 /* enter chooses a backend for a new connection to a published port, and sets s->flow. It returns 1 if the connection waits, and -1 if there is none. */
 static __always_inline int enter(struct __sk_buff *skb, struct scratch *s, __u16 from)
 {
-	if (!enters(s) || serves(s, from, &s->service))
+	struct service *service = enters(s) ? serves(s, from, &s->service) : NULL;
+
+	if (!service)
 		return -1;
 	__builtin_memset(&s->flow, 0, sizeof(s->flow));
 	s->flow.flags = FLOW_INGRESS | from | s->retried;
@@ -129,7 +134,7 @@ static __always_inline int enter(struct __sk_buff *skb, struct scratch *s, __u16
 		s->flow.src = loopback_source(&s->p, from);
 	else if (same_addr(&s->p.src, &s->flow.dst) || is_loopback(&s->p))
 		s->flow.src = s->p.dst;
-	if (returns_directly(s, from)) /* this node sees no answers, so it must not wait for them */
+	if (returns_directly(s, service, from)) /* this node sees no answers, so it must not wait for them */
 		s->flow.flags |= FLOW_RETURN | FLOW_ACCEPTED;
 	s->flow.ifindex = s->ifindex;
 	return 0;
@@ -151,12 +156,8 @@ static __always_inline int ask_filter(struct __sk_buff *skb, struct scratch *s, 
 {
 	struct node *n = this_node();
 	struct service_key key;
-	struct service *service;
 
-	if (from || s->admitted || !n || !(n->flags & NODE_ADMIT) || !enters(s) || serves(s, from, &key))
-		return 0;
-	service = bpf_map_lookup_elem(&services, &key);
-	if (!takes_connections(service))
+	if (from || s->admitted || !n || !(n->flags & NODE_ADMIT) || !enters(s) || !takes_connections(serves(s, from, &key)))
 		return 0;
 	skb->priority = ADMIT | (s->layer3 ? ADMIT_LAYER3 : 0) | (skb->ifindex & ADMIT_IFINDEX);
 	return 1;

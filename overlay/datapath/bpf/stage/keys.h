@@ -79,7 +79,7 @@ static __always_inline int same_addr(const struct mesh_addr *a, const struct mes
 /* now returns the seconds since boot. */
 static __always_inline __u32 now(void)
 {
-	return bpf_ktime_get_ns() / 1000000000;
+	return bpf_ktime_get_coarse_ns() / 1000000000;
 }
 
 static __always_inline __u32 mixed(__u32 h, __u32 word)

@@ -95,18 +95,12 @@ __noinline int evict(struct flow_key *k)
 	return 0;
 }
 
-/* seconds is a cheaper now, which may be a tick behind. */
-static __always_inline __u32 seconds(void)
-{
-	return bpf_ktime_get_coarse_ns() / 1000000000;
-}
-
 /* flow_of returns the entry of a connection, unless it has expired. */
 static __always_inline struct flow *flow_of(const struct flow_key *k)
 {
 	struct flow *f = bpf_map_lookup_elem(&flows, k);
 
-	return f && (k->proto == IPPROTO_TCP || (__s32)(seconds() - f->seen) <= IDLE_SECONDS) ? f : NULL;
+	return f && (k->proto == IPPROTO_TCP || (__s32)(now() - f->seen) <= IDLE_SECONDS) ? f : NULL;
 }
 
 static __always_inline int from_client(const struct scratch *s, const struct flow *f)
@@ -133,7 +127,7 @@ __noinline int track(__u32 origin)
 	if (!s)
 		return -1;
 	evict(&s->key);
-	s->flow = (struct flow){ .flags = origin, .seen = seconds() };
+	s->flow = (struct flow){ .flags = origin, .seen = now() };
 	err = add_connection(&s->key, &s->flow, client_of(&s->key, &s->flow), origin & FLOW_OUTSIDE);
 	return err == -EEXIST ? 0 : err; /* another processor has had a packet of the same connection */
 }
@@ -179,7 +173,7 @@ __noinline int place(struct flow *f)
 /* touch notes a packet of a connection, and returns non-zero if it must be dropped. To spare the shared cache line, it writes only changes. */
 static __always_inline int touch(const struct scratch *s, struct flow *f)
 {
-	__u32 t = seconds();
+	__u32 t = now();
 	__s32 idle = t - f->seen;
 
 	if (is_tickle(&s->p))
