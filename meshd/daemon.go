@@ -317,7 +317,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 		Overlay: d.overlay, Policy: d.policy, Balancer: d.balancer, Hold: d.held.Set, Resolver: d.resolver,
 		Lookups:   d.resolver.Lookups,
 		Web:       web,
-		Resetter:  &reset.Resetter{Namespace: d.overlay.Namespace, Flows: d.edge.Flows, Logger: cfg.Logger},
+		Resetter:  &reset.Resetter{Namespace: d.overlay.Namespace, Flows: d.edge.FlowsFunc, Logger: cfg.Logger},
 		PublishOn: cfg.PublishOn, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger,
 	})
 	return path, nil

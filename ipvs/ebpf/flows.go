@@ -41,6 +41,11 @@ type Flow struct {
 // Flows returns the connections that this node balances, sorted by service and client. They include
 // recently closed ones. It reads the whole table; Uses is much cheaper.
 func (b *Balancer) Flows() ([]Flow, error) {
+	return b.FlowsFunc(func(Flow) bool { return true })
+}
+
+// FlowsFunc is like Flows, but returns only those for which keep returns true. The others take no memory.
+func (b *Balancer) FlowsFunc(keep func(Flow) bool) ([]Flow, error) {
 	var err error
 	b.mu.Lock()
 	names, flows, keys := b.names, b.objects.Flows, b.objects.serviceKeys(&err)
@@ -48,9 +53,12 @@ func (b *Balancer) Flows() ([]Flow, error) {
 	now := int64(conntable.Now())
 	var out []Flow
 	for k, f := range all[flowKey, flow](flows, &err) {
-		if k.Direction == forwardFlow && f.Service != 0 {
-			key := keys[f.Service]
-			out = append(out, flowOf(k, f, key, names[key], now))
+		if k.Direction != forwardFlow || f.Service == 0 {
+			continue
+		}
+		key := keys[f.Service]
+		if found := flowOf(k, f, key, names[key], now); keep(found) {
+			out = append(out, found)
 		}
 	}
 	if err != nil {

@@ -125,10 +125,10 @@ type edgeBalancer interface {
 // uncounted adds empty statistics to the nftables balancer.
 type uncounted struct{ *nat.Balancer }
 
-func (uncounted) Stats() (ebpf.Stats, error)         { return ebpf.Stats{}, nil }
-func (uncounted) Flows() ([]ebpf.Flow, error)        { return nil, nil }
-func (uncounted) Uses() ([]ebpf.Use, error)          { return nil, nil }
-func (uncounted) Damage() ([]ipvs.Difference, error) { return nil, nil }
+func (uncounted) Stats() (ebpf.Stats, error)                          { return ebpf.Stats{}, nil }
+func (uncounted) FlowsFunc(func(ebpf.Flow) bool) ([]ebpf.Flow, error) { return nil, nil }
+func (uncounted) Uses() ([]ebpf.Use, error)                           { return nil, nil }
+func (uncounted) Damage() ([]ipvs.Difference, error)                  { return nil, nil }
 
 // Suspects reports none, since nftables does not count failures.
 func (uncounted) Suspects(ctx context.Context, _ func(ipvs.Suspect)) error {

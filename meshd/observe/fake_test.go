@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -114,8 +115,10 @@ func (b fakeBalancer) Stats() (ebpf.Stats, error) {
 	return s, nil
 }
 
-func (b fakeBalancer) Flows() ([]ebpf.Flow, error) { return b.f.flows, nil }
-func (b fakeBalancer) Held() (ipvs.State, error)   { return b.f.held, nil }
+func (b fakeBalancer) FlowsFunc(keep func(ebpf.Flow) bool) ([]ebpf.Flow, error) {
+	return slices.DeleteFunc(slices.Clone(b.f.flows), func(f ebpf.Flow) bool { return !keep(f) }), nil
+}
+func (b fakeBalancer) Held() (ipvs.State, error) { return b.f.held, nil }
 
 func (b fakeBalancer) Uses() (uses []ebpf.Use, _ error) {
 	for _, f := range b.f.flows {

@@ -18,7 +18,9 @@ type Flow = report.Flow
 // Flows returns the connections of a service, or of all services if service is empty. Only open ones are included unless
 // all is set.
 func (o *Observer) Flows(_ context.Context, service string, all bool) ([]Flow, error) {
-	flows, err := o.Balancer.Flows()
+	flows, err := o.Balancer.FlowsFunc(func(f ebpf.Flow) bool {
+		return (service == "" || f.Service == service) && (all || flowState(f) == flowOpen)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -27,13 +29,9 @@ func (o *Observer) Flows(_ context.Context, service string, all bool) ([]Flow, e
 	for _, d := range v.Devices {
 		devices[d.Addr] = d.Name
 	}
-	out := []Flow{}
+	out := make([]Flow, 0, len(flows))
 	for _, f := range flows {
-		state := flowState(f)
-		if service != "" && f.Service != service || !all && state != flowOpen {
-			continue
-		}
-		flow := flowOf(v, owners, f, state)
+		flow := flowOf(v, owners, f, flowState(f))
 		if flow.Device = devices[f.Client.Addr()]; flow.Device != "" {
 			flow.Origin = "device"
 		}

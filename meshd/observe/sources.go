@@ -101,7 +101,7 @@ type Keeper interface {
 // Balancer is the part of a load balancer that an Observer needs.
 type Balancer interface {
 	Stats() (ebpf.Stats, error)
-	Flows() ([]ebpf.Flow, error)
+	FlowsFunc(func(ebpf.Flow) bool) ([]ebpf.Flow, error)
 	Uses() ([]ebpf.Use, error)
 	// Held returns the state that its kernel maps hold.
 	Held() (ipvs.State, error)

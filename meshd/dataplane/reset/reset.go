@@ -37,7 +37,7 @@ const (
 type Resetter struct {
 	// Namespace opens the network namespace of the container with an address. It returns nil if the node has none.
 	Namespace func(vni uint32, addr netip.Addr) (*os.File, error)
-	Flows     func() ([]ebpf.Flow, error)
+	Flows     func(keep func(ebpf.Flow) bool) ([]ebpf.Flow, error)
 	Logger    *slog.Logger
 
 	last    []plan.Primary
@@ -111,13 +111,13 @@ func (r *Resetter) visit(a ipvs.ClientAddr, probe func(*sockdiag.Conn, sockdiag.
 
 // outside handles the clients of published ports, of which the HTTP proxy is one.
 func (r *Resetter) outside(former []plan.Primary) error {
-	flows, err := r.Flows()
-	for _, f := range flows {
+	flows, err := r.Flows(func(f ebpf.Flow) bool {
 		published := f.Origin != ebpf.OriginContainer || f.Key.Port != 0
 		lost := slices.ContainsFunc(former, func(p plan.Primary) bool { return p.Addr == f.Backend.Addr() })
-		if published && lost && f.Protocol == ipvs.TCP && !f.Closing {
-			_ = sockdiag.Tickle(f.To, f.Client) // as above
-		}
+		return published && lost && f.Protocol == ipvs.TCP && !f.Closing
+	})
+	for _, f := range flows {
+		_ = sockdiag.Tickle(f.To, f.Client) // as above
 	}
 	return err
 }
