@@ -111,10 +111,11 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 		f.Cause = fmt.Sprintf("the %s table of node %s is nearing its limit of %d connections", is.Name, node, is.Total)
 		if is.Type == store.TableFull {
 			f.Severity = store.SeverityError
-			f.Cause = fmt.Sprintf("node %s has refused new connections: its %s table has room for %d", node, is.Name, is.Total)
+			f.Cause = fmt.Sprintf("node %s has refused new connections: its %s table has a limit of %d, "+
+				"and refuses the clients with the most connections when it is three quarters full", node, is.Name, is.Total)
 		}
-		f.Advice = "open connections are not affected. On " + node + ", `meshctl net flows` shows who holds them. " +
-			"Restart meshd there with a higher --max-connections, or spread the clients over more nodes"
+		f.Advice = "open connections are not affected. On the nodes that the clients have called, `meshctl net flows` lists them. " +
+			"Restart meshd on " + node + " with a higher --max-connections, or spread the clients and tasks over more nodes"
 	case store.NetworkBehind:
 		f.Check, f.Severity, f.Cause = "data plane", store.SeverityError, fmt.Sprintf("node %s does not apply the changes of network %s", node, is.Name)
 		f.Advice = "its connections may go to tasks that have ended. On " + node + ", `meshctl net check` shows what is wrong"
