@@ -126,7 +126,8 @@ func exchange(ctx context.Context, local netip.Addr, taps []tap, send map[netip.
 
 // receive calls got for each message until ctx ends.
 func (t tap) receive(ctx context.Context, got func(m message, packet []byte)) error {
-	s, err := openReceiver(packetFilter{Ifindex: t.ifindex, Protocol: t.protocol, Offset: uint32(t.offset), Word: binary.BigEndian.Uint32([]byte(magic))})
+	word := binary.BigEndian.Uint32([]byte(magic))
+	s, err := openReceiver(packetFilter{Ifindex: t.ifindex, Protocol: t.protocol, Offset: uint32(t.offset), Word: word})
 	if err != nil {
 		return err
 	}

@@ -51,7 +51,8 @@ func openReceiver(f packetFilter) (*packetSocket, error) {
 		for i, in := range program {
 			filter[i] = unix.SockFilter{Code: in.Op, Jt: in.Jt, Jf: in.Jf, K: in.K}
 		}
-		err = unix.SetsockoptSockFprog(s.fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
+		attached := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+		err = unix.SetsockoptSockFprog(s.fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &attached)
 	}
 	if err == nil {
 		err = unix.Bind(s.fd, &unix.SockaddrLinklayer{Protocol: networkOrder(f.Protocol), Ifindex: f.Ifindex})

@@ -171,7 +171,7 @@ struct {
 	PINNED;
 } strangers SEC(".maps");
 
-/* The translation of a TCP socket. All layouts share this map, since it cannot be copied: another value needs another name. */
+/* The translation that a socket carries. All layouts share this map, since it cannot be copied: another value needs another name. */
 struct {
 	__uint(type, BPF_MAP_TYPE_SK_STORAGE);
 	__uint(map_flags, BPF_F_NO_PREALLOC);
