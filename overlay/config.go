@@ -32,8 +32,8 @@ type Config struct {
 	// WireGuardPort is the UDP port of encrypted packets, or 0 for 51820. The next port is used
 	// as well, by every other key.
 	WireGuardPort uint16
-	// KeyOverlap is how long a former WireGuard key is kept after all peers have stopped
-	// using it, or 0 for 10 s.
+	// KeyOverlap is how long a former WireGuard key is announced after all peers have
+	// the new one, or 0 for 10 s.
 	KeyOverlap time.Duration
 	// NoTCX attaches programs as clsact filters even if the kernel has tcx.
 	NoTCX bool

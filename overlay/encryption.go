@@ -20,6 +20,8 @@ type encryption struct {
 	changed chan struct{}
 	// settled is the time since which all peers have had the newest keys during a rotation, or zero.
 	settled time.Time
+	// switched is set once this node no longer sends with its former key. It tells its peers by announcing only the new one.
+	switched bool
 	// unsaved is the error that kept the keys from being stored, or nil. They are used anyway, because peers would not wait for other keys,
 	// and the node must keep acknowledging changes.
 	unsaved error
@@ -37,21 +39,26 @@ func (e *encryption) addTo(host *hostInfo) {
 	host.wireguard = devices
 }
 
-// putDevices updates the keys, creates or configures the devices, and updates host.
+// putDevices updates the keys, creates the devices, configures that of the newest key, and updates host.
 func (e *encryption) putDevices(k kernel, s State, host *hostInfo, overlap time.Duration) error {
 	err := e.updateKeys(s, *host, overlap)
 	host.keys = e.ring.Public()
-	mtu := innerMTU(s, *host, Network{Transport: TransportWireGuard})
 	e.devices = map[string]wgDevice{}
 	for _, want := range e.wantDevices(s) {
-		d, derr := k.putWireGuard(want, mtu)
-		if derr != nil {
-			err = errors.Join(err, ofEncrypted(s, derr))
-			continue
+		if _, exists := host.wireguard[want.Name]; !exists || want.Epoch == s.KeyEpoch {
+			err = errors.Join(err, e.putDevice(k, s, *host, want))
 		}
-		e.devices[want.Name], host.wireguard[want.Name] = d, d
 	}
 	return err
+}
+
+func (e *encryption) putDevice(k kernel, s State, host hostInfo, want wireguard.Device) error {
+	d, err := k.putWireGuard(want, innerMTU(s, host, Network{Transport: TransportWireGuard}))
+	if err != nil {
+		return ofEncrypted(s, err)
+	}
+	e.devices[want.Name], host.wireguard[want.Name] = d, d
+	return nil
 }
 
 // ofEncrypted returns err as a NetworkError of each encrypted network. The other networks work without WireGuard.
@@ -65,10 +72,14 @@ func ofEncrypted(s State, err error) error {
 	return errors.Join(errs...)
 }
 
-// removeDevices removes the devices that are no longer needed.
+// removeDevices removes the devices that are no longer needed, and the peers that have left the former one. Packets must have their new
+// routes by then.
 func (e *encryption) removeDevices(k kernel, s State, host hostInfo) error {
 	var errs []error
 	wanted := e.wantDevices(s)
+	if len(wanted) > 1 {
+		errs = append(errs, e.putDevice(k, s, host, wanted[1]))
+	}
 	for name := range host.wireguard {
 		if !slices.ContainsFunc(wanted, func(d wireguard.Device) bool { return d.Name == name }) {
 			errs = append(errs, k.removeWireGuard(name))
@@ -77,8 +88,7 @@ func (e *encryption) removeDevices(k kernel, s State, host hostInfo) error {
 	return errors.Join(errs...)
 }
 
-// updateKeys creates the key of the cluster's epoch. It deletes the former key when all peers
-// have used the new one for overlap, or after maxRotation.
+// updateKeys creates the key of the cluster's epoch, and advances a rotation.
 func (e *encryption) updateKeys(s State, host hostInfo, overlap time.Duration) error {
 	if s.empty() {
 		return e.unlessUnsaved(e.ring.Forget())
@@ -86,6 +96,9 @@ func (e *encryption) updateKeys(s State, host hostInfo, overlap time.Duration) e
 	now := time.Now()
 	moved := e.ring.Move(s.WireGuardPort)
 	changed, err := e.ring.Follow(s.KeyEpoch, now)
+	if changed {
+		e.settled, e.switched = time.Time{}, false
+	}
 	changed, err = changed || moved, e.unlessUnsaved(err)
 	if since, rotating := e.ring.Rotating(); rotating && err == nil {
 		if !host.keysSettled(s) {
@@ -93,9 +106,13 @@ func (e *encryption) updateKeys(s State, host hostInfo, overlap time.Duration) e
 		} else if e.settled.IsZero() {
 			e.settled = now
 		}
-		if now.Sub(since) > maxRotation || !e.settled.IsZero() && now.Sub(e.settled) > overlap {
+		if !e.switched && !e.settled.IsZero() && now.Sub(e.settled) > overlap {
+			e.switched, changed = true, true
+		}
+		// A handshake does not show that a peer has switched: its daemon may have ended just before.
+		undecided := slices.ContainsFunc(s.encryptedPeers(), func(p Peer) bool { return len(p.Keys) > 1 && p.Keys[0].Epoch == s.KeyEpoch })
+		if e.switched && !undecided || now.Sub(since) > maxRotation {
 			changed, err = true, e.unlessUnsaved(e.ring.Retire())
-			e.settled = time.Time{}
 		}
 	}
 	if changed && err == nil {
@@ -103,6 +120,15 @@ func (e *encryption) updateKeys(s State, host hostInfo, overlap time.Duration) e
 		e.changed = make(chan struct{})
 	}
 	return err
+}
+
+// announced returns the keys that peers get.
+func (e *encryption) announced() []wireguard.PublicKey {
+	keys := e.ring.Public()
+	if e.switched && len(keys) > 1 {
+		return keys[:1]
+	}
+	return keys
 }
 
 // unlessUnsaved sets unsaved, and returns all other errors.

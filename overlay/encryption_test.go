@@ -204,6 +204,37 @@ func TestKeyRotation(t *testing.T) {
 	}
 }
 
+// WireGuard completes a handshake without the daemon, but only the daemon moves packets to the new device.
+func TestDaemonEndsDuringKeyRotation(t *testing.T) {
+	l, a, b := twoSecret(t)
+	living, dying := l.nodes[0], l.nodes[1]
+	set := func(n *node) {
+		n.ask(request{Op: "set", State: l.stateOf(n, []*container{a, b})})
+		n.keys = n.ask(request{Op: "keys"}).Keys
+	}
+	s := l.stream(a.ns, "10.0.1.3")
+	l.epoch = 1
+	set(living)
+	set(dying)
+	dying.kill()
+	eventually.True(t, "the other node announces only its new key", func() bool {
+		set(living)
+		return len(living.keys) == 1
+	})
+	s.progress(l, 10)
+	dying.start()
+	eventually.True(t, "the former device is gone", func() bool {
+		set(dying)
+		set(living)
+		return !strings.Contains(l.ip(living.ns, "link"), wireguard.DeviceName(0))
+	})
+	s.progress(l, 10)
+	s.end()
+	if lost := s.lost.Load(); lost != 0 {
+		t.Errorf("%d of %d were lost", lost, s.sent.Load())
+	}
+}
+
 func TestEncryptedTrafficDuringRestart(t *testing.T) {
 	l, a, b := twoSecret(t)
 	s := l.stream(a.ns, "10.0.1.3")

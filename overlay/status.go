@@ -126,7 +126,7 @@ func (o *Overlay) TunnelLimit() int {
 func (o *Overlay) Keys() ([]wireguard.PublicKey, <-chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.encryption.ring.Public(), o.encryption.changed
+	return o.encryption.announced(), o.encryption.changed
 }
 
 // EncryptedPeer is the state of encryption between this node and a peer that it shares

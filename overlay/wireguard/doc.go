@@ -11,5 +11,6 @@
 // addresses. They are changed one by one, because replacing the list would leave the peer without addresses
 // for a moment.
 //
-// Keys change without a common moment. Two nodes switch to the next epoch when a handshake shows that both have it.
+// Keys change without a common moment. Two nodes switch to the next epoch when a handshake shows that both have it. A node that
+// has switched announces only its new key, and keeps the former device until its peers have done the same.
 package wireguard
