@@ -81,7 +81,7 @@ func stackRollbackCommand(dockerCLI command.Cli) *cobra.Command {
 	}
 	var req report.RollbackRequest
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, stacks.DryRunUsage)
-	cmd.Flags().BoolP("quiet", "q", false, "Suppress progress output")
+	quiet := cmd.Flags().BoolP("quiet", "q", false, "Suppress progress output")
 	detach := cmd.Flags().BoolP("detach", "d", false, "Exit immediately instead of waiting for the services to converge")
 	timeout := dockercmd.AddTimeoutFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
@@ -97,7 +97,7 @@ func stackRollbackCommand(dockerCLI command.Cli) *cobra.Command {
 		if err != nil || *detach || len(changes) == 0 {
 			return err
 		}
-		return dockercmd.Wait(cmd, dockerCLI, *timeout, changes)
+		return dockercmd.Waiting{Timeout: *timeout, Quiet: *quiet, Stack: args[0]}.For(cmd.Context(), dockerCLI, changes)
 	}
 	dockercmd.Confirm(dockerCLI, cmd, dockercmd.Named("stack"))
 	return cmd

@@ -134,7 +134,7 @@ step_compose() {
 # 100 random projects behave as under Docker Compose, and real applications move from it and back
 step_projects() {
 	need compose-images
-	tests ./test/suites/compose -v
+	tests ./test/suites/compose/... -p 1 -v
 }
 # a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker
 step_migration() {

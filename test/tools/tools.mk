@@ -12,7 +12,7 @@ tools: go-is-there ## all that make test-full needs: engines, images, servers an
 	@$(MAKE) -s -j 4 build bin/tally voting-images guestbook-images $(TOOLS) last-release
 
 last-release:
-	@test/tools/build-revision.sh "$$(cat test/last-release)" >/dev/null
+	@test/tools/build-revision.sh "$$(cat test/last-release)" ./cmd/meshctl >/dev/null
 
 bin/tally: go-is-there
 	@go build -o $@ ./test/run/tally

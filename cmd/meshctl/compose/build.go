@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -14,89 +15,60 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/client"
-	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/builder"
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/images"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 )
 
-func addBuildFlag(cmd *cobra.Command) {
-	cmd.Flags().Bool("build", false, "Build the images of services that have a build section, on the manager; implies --detach=false")
-	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		if build, _ := cmd.Flags().GetBool("build"); build && !cmd.Flags().Changed("detach") {
-			return cmd.Flags().Set("detach", "false")
-		}
-		return nil
-	}
-}
-
 // stackBuild builds the images of one deploy.
 type stackBuild struct {
-	cli           command.Cli
-	stack         *stackConfig
-	builds        []plannedBuild
-	skipped       []string // the services that --build would build
-	id            string   // tells its tags from those of other deploys
-	quiet, dryRun bool
-	// refs has the built images with their digests, by name.
-	refs map[string]string
+	cli     command.Cli
+	source  *composeSource
+	project *types.Project
+	// dryRun builds images under other names, and nameOnly builds none.
+	quiet, dryRun, nameOnly bool
+	// existing has the images that need no build, with their digests, by name.
+	existing map[string]string
+	skipped  []string // the services that --build would build
+
+	builds  []plannedBuild
+	planned map[string]bool // by service; false while its dependencies are added
+	ignored []specs.Key
+	id      string // tells its tags from those of other deploys
 }
 
-// newStackBuild takes the build sections out of a stack, and gives each of their services an image.
-func newStackBuild(cli command.Cli, cmd *cobra.Command, stack *stackConfig) (_ *stackBuild, err error) {
-	flag := func(name string) bool { on, _ := cmd.Flags().GetBool(name); return on }
-	b := &stackBuild{cli: cli, stack: stack, quiet: flag("quiet"), dryRun: flag("dry-run")}
-	all := services(stack.config)
-	maps.DeleteFunc(all, func(_ string, service map[string]any) bool { return service["build"] == nil })
-	if len(all) == 0 {
-		return b, nil
-	}
-	names := slices.Sorted(maps.Keys(all))
-	if !flag("build") {
-		b.skipped = names
-	} else if b.builds, err = stack.planBuilds(cmd.Context()); err != nil {
-		return nil, err
-	}
-	for _, name := range names {
-		delete(all[name], "build")
-		switch {
-		case all[name]["image"] != nil:
-		case flag("build"):
-			all[name]["image"] = stack.defaultImage(name)
-		default:
-			image, err := b.deployedImage(cmd.Context(), name)
-			if err != nil {
-				return nil, err
-			}
-			all[name]["image"] = image
-			stack.pinHooks(map[string]string{stack.defaultImage(name): image})
-		}
-	}
-	return b, nil
-}
-
-// deployedImage returns the image that an earlier deploy has built for a service.
-func (b *stackBuild) deployedImage(ctx context.Context, service string) (string, error) {
-	found, err := b.cli.Client().ServiceInspect(ctx, b.stack.source.stack+"_"+service, client.ServiceInspectOptions{})
-	if err != nil && !errdefs.IsNotFound(err) {
-		return "", err
-	}
-	if c := found.Service.Spec.TaskTemplate.ContainerSpec; c != nil && strings.HasPrefix(c.Image, b.stack.defaultImage(service)+"@") {
-		return c.Image, nil
-	}
-	return "", fmt.Errorf("services.%s.build: the image has not been built yet; add --build", service)
-}
-
-// run builds all images, and returns the stack's text with their digests.
-func (b *stackBuild) run(ctx context.Context, text []byte) ([]byte, error) {
+// run builds the images of a stack, unless its deploy would be refused. It returns them and the existing ones.
+func (b *stackBuild) run(ctx context.Context, stack stacks.Specs, prune bool) (map[string]string, error) {
 	if len(b.skipped) > 0 {
-		fmt.Fprintf(b.cli.Err(), "Not building without --build: %s\n", strings.Join(b.skipped, ", "))
+		fmt.Fprintf(b.cli.Err(), "Not building without --build: %s\n", strings.Join(slices.Sorted(slices.Values(b.skipped)), ", "))
 	}
 	if len(b.builds) == 0 {
-		return text, nil
+		return b.existing, nil
 	}
+	check := report.StackCheck{Prune: prune}
+	for _, one := range b.builds {
+		check.Builds = append(check.Builds, one.name)
+	}
+	if err := cmp.Or(stack.CheckGrants(ctx, b.cli.Client(), check), b.source.addLocation(stack.Check(ctx, b.cli.Client()))); err != nil {
+		return nil, err
+	}
+	if b.nameOnly {
+		for _, name := range check.Builds {
+			fmt.Fprintln(b.cli.Out(), "build image", terminal.Printable(name))
+		}
+		return b.existing, nil
+	}
+	refs, err := b.buildAndPin(ctx)
+	maps.Copy(b.existing, refs)
+	return b.existing, err
+}
+
+// buildAndPin builds the planned images, and returns them with their digests, by name.
+func (b *stackBuild) buildAndPin(ctx context.Context) (map[string]string, error) {
 	if _, err := images.Pin(ctx, b.cli, report.PinRequest{}); err != nil { // fails before a long build
 		return nil, err
 	}
@@ -106,22 +78,7 @@ func (b *stackBuild) run(ctx context.Context, text []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.refs, err = images.Pin(ctx, b.cli, report.PinRequest{Images: built, DryRun: b.dryRun})
-	if err != nil {
-		return nil, err
-	}
-	b.stack.pinImages(b.refs)
-	return b.stack.yaml(false) // it has been escaped
-}
-
-// pinImages replaces the images that are in refs, also in services that only name them.
-func (r *stackConfig) pinImages(refs map[string]string) {
-	for name, service := range services(r.config) {
-		if ref := refs[r.imageOf(name)]; ref != "" {
-			service["image"] = ref
-		}
-	}
-	r.pinHooks(refs)
+	return images.Pin(ctx, b.cli, report.PinRequest{Images: built, DryRun: b.dryRun})
 }
 
 // buildAll returns the IDs of the images by name. It builds one at a time, because the manager has other work.
@@ -164,14 +121,14 @@ func (b *stackBuild) named(one plannedBuild, built map[string]string) builder.Im
 	one.Tags = append([]string{b.ownTag(one.name), one.name + suffix}, one.Tags...)
 	local := map[string]string{}
 	for other := range one.dependsOn {
-		if name := b.stack.imageOf(other); built[name] != "" {
+		if name := b.imageOf(other); built[name] != "" {
 			local[strings.TrimSuffix(name, ":latest")] = b.ownTag(name) // as BuildKit looks it up
 		}
 	}
 	for key, source := range one.Contexts {
 		delete(local, key)
 		if base, ok := strings.CutPrefix(source, types.ServicePrefix); ok {
-			local[key] = b.ownTag(b.stack.imageOf(base))
+			local[key] = b.ownTag(b.imageOf(base))
 			one.Contexts[key] = "docker-image://" + local[key]
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/meshd/meshd/cmd/meshctl/builder"
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/images"
 )
 
@@ -27,81 +28,74 @@ type plannedBuild struct {
 	dependsOn types.DependsOnConfig
 }
 
-// buildPlanner puts the builds of a stack in order.
-type buildPlanner struct {
-	stack   *stackConfig
-	project *types.Project
-	done    map[string]bool // by service; false while its dependencies are added
-	builds  []plannedBuild
-}
-
-// planBuilds checks the build sections, and returns one build for each image.
-func (r *stackConfig) planBuilds(ctx context.Context) ([]plannedBuild, error) {
+// planAll plans the builds of a stack.
+func (b *stackBuild) planAll(ctx context.Context, stack *specs.Stack) (err error) {
 	// Docker's loader drops most keys of a build. The default context is beside the file that has the service.
-	project, err := r.source.project(ctx, func(o *loader.Options) { o.SkipDefaultValues = false })
-	if err != nil {
-		return nil, err
+	if b.project, err = b.source.project(ctx, func(o *loader.Options) { o.SkipDefaultValues = false }); err != nil {
+		return err
 	}
-	return r.planBuildsOf(project, project.ServiceNames())
+	err = b.plan(b.project.ServiceNames())
+	stack.DropBuildSecrets(b.project)
+	stack.Ignored = append(stack.Ignored, b.ignored...)
+	return err
 }
 
-// planBuildsOf returns the builds of some services, and of those that they may refer to.
-func (r *stackConfig) planBuildsOf(project *types.Project, names []string) ([]plannedBuild, error) {
-	p := buildPlanner{stack: r, project: project, done: map[string]bool{}}
-	for _, name := range names {
-		if err := p.add(name); err != nil {
-			return nil, err
+// plan adds one build for each image of some services, and of those that they may refer to.
+func (b *stackBuild) plan(services []string) error {
+	b.planned = map[string]bool{}
+	for _, name := range services {
+		if err := b.add(name); err != nil {
+			return err
 		}
 	}
-	r.removeBuildSecrets(project)
-	return p.builds, nil
+	return nil
 }
 
 // add adds the build of a service, after those that its Dockerfile may refer to.
-func (p *buildPlanner) add(service string) error {
-	s := p.project.Services[service]
-	if _, seen := p.done[service]; seen || s.Build == nil {
+func (b *stackBuild) add(service string) error {
+	s := b.project.Services[service]
+	if _, seen := b.planned[service]; seen || s.Build == nil {
 		return nil
 	}
-	p.done[service] = false
-	name, err := images.Tagged(cmp.Or(s.Image, p.stack.defaultImage(service)))
+	b.planned[service] = false
+	name, err := images.Tagged(cmp.Or(s.Image, specs.DefaultImage(b.source.stack, service)))
 	if err != nil {
 		return fmt.Errorf("services.%s.image: %w", service, err)
 	}
-	image, err := p.stack.convertBuild(p.project, s)
+	image, err := b.convertSection(s)
 	if err != nil {
 		return err
 	}
 	if _, err := os.Stat(image.Context); filepath.IsAbs(image.Context) && err != nil {
 		return fmt.Errorf("services.%s.build: %w", service, err)
 	}
-	if err := p.addBases(s); err != nil {
+	if err := b.addBases(s); err != nil {
 		return err
 	}
-	p.done[service] = true
-	switch i := slices.IndexFunc(p.builds, func(b plannedBuild) bool { return b.name == name }); {
+	b.planned[service] = true
+	switch i := slices.IndexFunc(b.builds, func(o plannedBuild) bool { return o.name == name }); {
 	case i < 0:
-		p.builds = append(p.builds, plannedBuild{image, service, name, s.Build.Pull, s.DependsOn})
-	case !reflect.DeepEqual(p.builds[i].Image, image):
-		return fmt.Errorf("services.%s.image: %s builds another image with the name %s", service, p.builds[i].service, name)
+		b.builds = append(b.builds, plannedBuild{image, service, name, s.Build.Pull, s.DependsOn})
+	case !reflect.DeepEqual(b.builds[i].Image, image):
+		return fmt.Errorf("services.%s.image: %s builds another image with the name %s", service, b.builds[i].service, name)
 	}
 	return nil
 }
 
-func (p *buildPlanner) addBases(s types.ServiceConfig) error {
+func (b *stackBuild) addBases(s types.ServiceConfig) error {
 	for _, base := range basesOf(s) {
-		if err := p.add(base); err != nil {
+		if err := b.add(base); err != nil {
 			return err
 		}
-		if !p.done[base] {
+		if !b.planned[base] {
 			return fmt.Errorf("services.%s.build.additional_contexts: %q has no build section, or needs %s itself", s.Name, base, s.Name)
 		}
 	}
 	for _, other := range slices.Sorted(maps.Keys(s.DependsOn)) {
-		if len(basesOf(p.project.Services[other])) > 0 { // it may be built on the service that waits for it
+		if len(basesOf(b.project.Services[other])) > 0 { // it may be built on the service that waits for it
 			continue
 		}
-		if err := p.add(other); err != nil {
+		if err := b.add(other); err != nil {
 			return err
 		}
 	}
@@ -121,23 +115,8 @@ func basesOf(s types.ServiceConfig) (names []string) {
 	return names
 }
 
-// defaultImage returns the image's name for a service that has a build section and no image.
-func (r *stackConfig) defaultImage(service string) string {
-	return strings.ToLower(r.source.stack+"_"+service) + ":latest"
-}
-
 // imageOf returns the name and tag of a service's image, or "" if it has a digest or is invalid.
-func (r *stackConfig) imageOf(service string) string {
-	image, _ := mapAt(r.config, "services", service)["image"].(string)
-	name, _ := images.Tagged(image)
+func (b *stackBuild) imageOf(service string) string {
+	name, _ := images.Tagged(cmp.Or(b.project.Services[service].Image, specs.DefaultImage(b.source.stack, service)))
 	return name
-}
-
-// keepBuilds restores the build sections of a file that Docker's loader has dropped, because it knows none of their keys.
-func (r *stackConfig) keepBuilds(file map[string]any) {
-	for name, service := range services(r.config) {
-		if service != nil && service["build"] == nil && mapAt(file, "services", name)["build"] != nil {
-			service["build"] = map[string]any{"context": "."}
-		}
-	}
 }

@@ -11,43 +11,46 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/meshd/meshd/cmd/meshctl/builder"
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 )
 
-// convertBuild returns the build that a service describes, without the name of its image.
-func (r *stackConfig) convertBuild(p *types.Project, s types.ServiceConfig) (builder.Image, error) {
-	b := s.Build
+// convertSection returns the build that a service describes, without the name of its image.
+func (b *stackBuild) convertSection(s types.ServiceConfig) (builder.Image, error) {
+	section := s.Build
 	image := builder.Image{
-		Tags: b.Tags, Context: cmp.Or(b.Context, r.source.dir), Contexts: b.AdditionalContexts.Clone(), Dockerfile: b.Dockerfile, Inline: b.DockerfileInline,
-		Options: buildOptions(s), Entitlements: slices.Clone(b.Entitlements), Secrets: map[string][]byte{}, SSH: map[string]string{},
+		Tags: section.Tags, Context: cmp.Or(section.Context, b.source.dir), Contexts: section.AdditionalContexts.Clone(),
+		Dockerfile: section.Dockerfile, Inline: section.DockerfileInline,
+		Options: buildOptions(s), Entitlements: slices.Clone(section.Entitlements), Secrets: map[string][]byte{}, SSH: map[string]string{},
 	}
-	switch b.Network {
+	switch section.Network {
 	case "", "default":
 	case "host":
 		image.Entitlements = append(image.Entitlements, "network.host")
 		fallthrough
 	case "none":
-		image.Options[builder.NetworkOption] = b.Network
+		image.Options[builder.NetworkOption] = section.Network
 	default:
-		return image, fmt.Errorf("services.%s.build.network: %q is not one of default, host, none", s.Name, b.Network)
+		return image, fmt.Errorf("services.%s.build.network: %q is not one of default, host, none", s.Name, section.Network)
 	}
-	if b.Privileged {
+	if section.Privileged {
 		image.Entitlements = append(image.Entitlements, "security.insecure")
 	}
-	for _, key := range b.SSH {
+	for _, key := range section.SSH {
 		image.SSH[key.ID] = key.Path
 	}
-	for i, ref := range b.Secrets {
-		data, err := r.buildSecret(ref.Source, p.Secrets[ref.Source])
+	for i, ref := range section.Secrets {
+		data, err := b.source.buildSecret(ref.Source, b.project.Secrets[ref.Source])
 		if err != nil {
 			return image, fmt.Errorf("services.%s.build.secrets.%d: %w", s.Name, i, err)
 		}
 		image.Secrets[cmp.Or(ref.Target, ref.Source)] = data
 	}
 	for key, set := range map[string]bool{
-		"cache_from": len(b.CacheFrom) > 0, "cache_to": len(b.CacheTo) > 0, "isolation": b.Isolation != "", "provenance": b.Provenance != "", "sbom": b.SBOM != "",
+		"cache_from": len(section.CacheFrom) > 0, "cache_to": len(section.CacheTo) > 0, "isolation": section.Isolation != "",
+		"provenance": section.Provenance != "", "sbom": section.SBOM != "",
 	} {
 		if set {
-			r.ignore(s.Name, "build."+key)
+			b.ignored = append(b.ignored, specs.ServiceKey(s.Name, "build."+key))
 		}
 	}
 	return image, nil
@@ -87,27 +90,12 @@ func buildOptions(s types.ServiceConfig) map[string]string {
 	return options
 }
 
-func (r *stackConfig) buildSecret(name string, secret types.SecretConfig) ([]byte, error) {
+func (s *composeSource) buildSecret(name string, secret types.SecretConfig) ([]byte, error) {
 	switch {
 	case secret.Environment != "":
-		return []byte(r.source.env[secret.Environment]), nil // loading has checked that it is set
+		return []byte(s.env[secret.Environment]), nil // loading has checked that it is set
 	case secret.File != "":
-		return r.source.readNamed(secret.File)
+		return s.readNamed(secret.File)
 	}
 	return nil, fmt.Errorf("there is no secret %q with file or environment below secrets", name)
-}
-
-// removeBuildSecrets keeps secrets that only builds use out of the cluster.
-func (r *stackConfig) removeBuildSecrets(p *types.Project) {
-	var ofBuilds, ofTasks []types.ServiceSecretConfig
-	for _, s := range p.Services {
-		if ofTasks = append(ofTasks, s.Secrets...); s.Build != nil {
-			ofBuilds = append(ofBuilds, s.Build.Secrets...)
-		}
-	}
-	for _, ref := range ofBuilds {
-		if !slices.ContainsFunc(ofTasks, func(used types.ServiceSecretConfig) bool { return used.Source == ref.Source }) {
-			delete(mapAt(r.config, "secrets"), ref.Source)
-		}
-	}
 }

@@ -1,12 +1,15 @@
 package compose
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -30,7 +33,9 @@ secrets:
   token: {environment: TOKEN}
   shared: {environment: TOKEN}
 `))
-	builds, err := stack.planBuilds(t.Context())
+	b := &stackBuild{source: source}
+	err := b.planAll(t.Context(), stack)
+	builds := b.builds
 	if err != nil || len(builds) != 2 {
 		t.Fatalf("builds %v, error %v; want two", builds, err)
 	}
@@ -40,8 +45,8 @@ secrets:
 		"context":            {source.dir, app.Context},
 		"options":            {map[string]string{"target": "prod", "build-arg:PRICE": "$5", "build-arg:FROM_ENV": "yes", "image-resolve-mode": "local"}, app.Options},
 		"secret":             {"sesame", string(app.Secrets["npm"])},
-		"secrets of cluster": {[]any{"shared"}, sortedKeys(mapAt(stack.config, "secrets"))},
-		"ignored":            {[]string{"build.cache_to"}, stack.ignored},
+		"secrets of cluster": {[]string{"shared"}, slices.Collect(maps.Keys(stack.Config.Secrets))},
+		"ignored":            {[]specs.Key{specs.ServiceKey("App", "build.cache_to")}, stack.Ignored},
 	} {
 		if diff := cmp.Diff(pair[0], pair[1]); diff != "" {
 			t.Errorf("%s: want-, have+:\n%s", what, diff)
@@ -70,17 +75,19 @@ func TestRefusedBuildsChangeNothing(t *testing.T) {
 }
 
 func TestMigrationIsBuiltOnTheApp(t *testing.T) {
-	_, stack := stackOf(t, clitest.File(t, `
+	source, stack := stackOf(t, clitest.File(t, `
 services:
   app: {build: ., depends_on: [migrate], pre_start: [{image: shop_migrate}, {image: busybox}, {command: a}]}
   migrate: {build: {additional_contexts: {app: "service:app"}}}
 `))
-	if builds, err := stack.planBuilds(t.Context()); err != nil || len(builds) != 2 || builds[0].service != "app" {
-		t.Errorf("builds %v, error %v; want app and then migrate", builds, err)
+	b := &stackBuild{source: source}
+	if err := b.planAll(t.Context(), stack); err != nil || len(b.builds) != 2 || b.builds[0].service != "app" {
+		t.Errorf("builds %v, error %v; want app and then migrate", b.builds, err)
 	}
-	stack.pinHooks(map[string]string{"shop_migrate:latest": "pinned"})
+	converted := specsOf(t, source.names[0])
+	specs.Pin(converted, map[string]string{"shop_migrate:latest": "pinned"})
 	const want = `[{"image":"pinned"},{"image":"busybox"},{"command":["a"]}]`
-	if got := labelOf(services(stack.config)["app"], label.PreStart); got != want {
+	if got := converted.Services["app"].Labels[label.PreStart]; got != want {
 		t.Errorf("steps %s, want %s", got, want)
 	}
 }

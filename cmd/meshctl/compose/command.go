@@ -1,205 +1,162 @@
 package compose
 
 import (
-	"bytes"
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli/command"
-	"github.com/docker/cli/cli/streams"
+	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
-	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
-	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/report"
 )
 
-// Command returns Docker's `stack`. `deploy` and `config` get the Compose files as this
-// package loads them: with Docker's loader, or, if that fails, according to the Compose
-// Specification. Names, labels and the order of creation are Docker's.
-func Command(dockerCLI command.Cli) *cobra.Command {
-	there := &stackCLI{CLI: dockercmd.CLI{Cli: dockerCLI}}
-	stack := dockercmd.Find(dockercmd.All(there), "stack")
-	for _, name := range []string{"deploy", "config"} {
-		cmd := dockercmd.Find(stack.Commands(), name)
-		run := cmd.RunE
-		cmd.RunE = func(cmd *cobra.Command, args []string) error {
-			return there.run(cmd, args, run)
+// Command returns Docker's `stack` with our own `deploy` and `config`, which keep Docker's flags.
+func Command(cli command.Cli) *cobra.Command {
+	stack := dockercmd.Find(dockercmd.All(cli), "stack")
+	deploy, config := dockercmd.Find(stack.Commands(), "deploy"), dockercmd.Find(stack.Commands(), "config")
+	deploy.Flags().Bool("build", false, "Build the images of services that have a build section, on the manager; implies --detach=false")
+	dockercmd.AddTimeoutFlag(deploy)
+	deploy.RunE = func(cmd *cobra.Command, args []string) error {
+		d := &stackDeploy{cli: cli, source: sourceOf(cmd, args[0])}
+		if err := d.readFlags(cmd); err != nil {
+			return err
 		}
+		return d.run(cmd.Context())
 	}
-	addBuildFlag(dockercmd.Find(stack.Commands(), "deploy"))
+	config.RunE = func(cmd *cobra.Command, _ []string) error { return sourceOf(cmd, "").print(cmd.Context(), cli) }
 	return stack
 }
 
-// stackCLI replaces the input, output and client of Docker's commands.
-type stackCLI struct {
-	dockercmd.CLI
-	in  *streams.In
-	out *streams.Out
-	// unsent is report.DraftRequest.Unsent.
-	unsent []string
+func sourceOf(cmd *cobra.Command, stack string) *composeSource {
+	names, _ := cmd.Flags().GetStringSlice("compose-file") // both commands have it
+	return &composeSource{names: names, stack: stack, raw: dockercmd.IsSet(cmd, "skip-interpolation")}
 }
 
-// In implements command.Cli.
-func (s *stackCLI) In() *streams.In {
-	if s.in == nil {
-		return s.Cli.In()
-	}
-	return s.in
-}
-
-// Out implements command.Cli.
-func (s *stackCLI) Out() *streams.Out {
-	if s.out == nil {
-		return s.Cli.Out()
-	}
-	return s.out
-}
-
-// run loads the Compose files and passes the result to Docker's command.
-func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Command, []string) error) error {
-	flag := cmd.Flags().Lookup("compose-file")
-	files := flag.Value.(pflag.SliceValue)
-	source := composeSource{names: files.GetSlice(), stack: strings.Join(args, "")}
-	if raw, err := cmd.Flags().GetBool("skip-interpolation"); err == nil {
-		source.raw = raw
-	}
-	if err := source.read(s.Cli.In()); err != nil {
+// print writes the stack as `docker stack config` does, but with its dollar signs escaped for a deploy of the output.
+func (s *composeSource) print(ctx context.Context, cli command.Cli) error {
+	stack, err := s.load(ctx, cli.In())
+	if err != nil {
 		return err
 	}
-	if len(source.names) == 0 {
-		return docker(cmd, args)
-	}
-	it, err := source.load(cmd.Context())
-	if err != nil {
-		return source.addLocation(err)
-	}
-	defer it.close()
-	if cmd.Name() == "config" {
-		source.warn(s.Err(), it.ignored)
-		return source.addLocation(it.print(s.Out()))
-	}
-	build, err := newStackBuild(s.Cli, cmd, it)
+	s.warn(cli.Err(), stack.Ignored)
+	text, err := readableYAML(stack.Config, !s.raw)
 	if err == nil {
-		err = it.pruneForSwarm()
-	}
-	if err != nil {
-		return source.addLocation(err)
-	}
-	source.warn(s.Err(), it.ignored)
-	it.printDifferences(s.Err())
-	return s.apply(cmd, it, build, func() error { return docker(cmd, args) })
-}
-
-// apply checks a stack, builds its images, and deploys it with Docker's command.
-func (s *stackCLI) apply(cmd *cobra.Command, it *stackConfig, build *stackBuild, docker func() error) error {
-	ctx, api, source := cmd.Context(), s.Cli.Client(), it.source
-	text, err := it.yaml(true)
-	if err != nil {
-		return err
-	}
-	if err := source.check(text); err != nil {
-		return source.addLocation(err)
-	}
-	if err := cmp.Or(it.checkPolicy(ctx, api), it.checkHostPorts(ctx, api)); err != nil {
-		return source.addLocation(err)
-	}
-	it.warnOfOptions(ctx, api, s.Err())
-	if err := rollout.RequireHooks(ctx, api, it.anyHooks()); err != nil {
-		return err
-	}
-	prune, _ := cmd.Flags().GetBool("prune")
-	if err := build.checkGrants(ctx, text, prune); err != nil {
-		return err
-	}
-	if text, err = build.run(ctx, text); err != nil {
-		return err
-	}
-	if err := cmd.Flags().Lookup("compose-file").Value.(pflag.SliceValue).Replace([]string{"-"}); err != nil {
-		return err
-	}
-	s.in = streams.NewIn(io.NopCloser(bytes.NewReader(text)))
-	sent := &stackClient{APIClient: api, stack: source.stack, more: it.additions, warnings: s.Err()}
-	s.API = sent
-	return s.deploy(cmd, source.stack, func() error {
-		err := source.addLocation(docker())
-		if err != nil { // Docker's command ends at the first refusal. A deploy that passes needs no further request.
-			err = cmp.Or(it.checkGrants(ctx, api, text, report.StackCheck{Refused: sent.refused, Prune: prune}), err)
-		}
-		return err
-	})
-}
-
-// print writes the stack as `docker stack config` does, but so that a deploy of the output gives the same stack.
-func (r *stackConfig) print(w io.Writer) error {
-	text, err := r.yaml(!r.source.raw)
-	if err != nil {
-		return err
-	}
-	stack, err := r.source.reload(text)
-	if err != nil {
-		return err
-	}
-	out, err := readableYAML(stack, !r.source.raw)
-	if err == nil {
-		_, err = io.WriteString(w, r.restoreOrigins(out))
+		_, err = io.WriteString(cli.Out(), text)
 	}
 	return err
 }
 
-// warn prints warnings about settings that have no effect or change.
-func (s *composeSource) warn(w io.Writer, ignored []string) {
-	s.warnOfValues(w)
-	if names := s.onlyInDotEnv(); len(names) > 0 {
-		fmt.Fprintf(w, "Warning: unlike Compose, a stack does not read .env; export these variables to use them: %s\n", terminal.Printable(strings.Join(names, ", ")))
-	}
-	if len(ignored) > 0 {
-		slices.Sort(ignored)
-		fmt.Fprintf(w, "Ignoring unsupported options: %s\n\n", terminal.Printable(strings.Join(slices.Compact(ignored), ", ")))
-	}
+// stackDeploy is one call of `stack deploy`.
+type stackDeploy struct {
+	stacks.Options
+	cli                command.Cli
+	source             *composeSource
+	timeout            time.Duration
+	build, quiet, wait bool
+	// detached is set if the user has asked not to wait.
+	detached bool
 }
 
-// environ returns the environment of this process for Compose files.
-func environ() map[string]string {
-	env := map[string]string{}
-	for _, e := range os.Environ() {
-		if name, value, ok := strings.Cut(e, "="); ok && name != "" {
-			env[name] = value
+func (d *stackDeploy) readFlags(cmd *cobra.Command) (err error) {
+	is := func(flag string) bool { return dockercmd.IsSet(cmd, flag) }
+	d.Prune, d.DryRun, d.Resolve = is("prune"), is("dry-run"), cmd.Flag("resolve-image").Value.String()
+	d.build, d.quiet, d.detached = is("build"), is("quiet"), is("detach") && cmd.Flags().Changed("detach")
+	d.wait = !d.detached && (!is("detach") || d.build || cmd.Flags().Changed("timeout"))
+	if is("with-registry-auth") {
+		d.Login = func(image string) (string, error) {
+			return command.RetrieveAuthTokenFromImage(d.cli.ConfigFile(), image)
 		}
 	}
-	return env
+	if strings.Trim(d.source.stack, "'\" \t\r\n") == "" {
+		return fmt.Errorf("invalid stack name: %q", d.source.stack)
+	}
+	if !slices.Contains([]string{stacks.ResolveAlways, stacks.ResolveChanged, stacks.ResolveNever}, d.Resolve) {
+		return fmt.Errorf("invalid option %s for flag --resolve-image", d.Resolve)
+	}
+	d.timeout, err = dockercmd.Timeout(cmd)
+	return err
 }
 
-// deploy runs Docker's command on a draft, which is then stored or only shown.
-func (s *stackCLI) deploy(cmd *cobra.Command, name string, docker func() error) error {
-	ctx, stack := cmd.Context(), report.DraftRequest{Name: name, Unsent: s.unsent}
-	send := func(drafting context.Context) error {
-		cmd.SetContext(drafting)
-		defer cmd.SetContext(ctx)
-		return docker()
-	}
-	if dry, _ := cmd.Flags().GetBool("dry-run"); !dry {
-		done, err := stacks.Deploy(ctx, s.Client(), stack, send)
-		for _, object := range done.NewData {
-			fmt.Fprintln(s.Out(), "Updated "+terminal.Printable(object))
-		}
-		for _, warning := range done.Warnings {
-			fmt.Fprintln(s.Err(), "Warning: "+terminal.Printable(warning))
-		}
-		return err
-	}
-	s.out = streams.NewOut(io.Discard)
-	plan, err := stacks.DryRun(ctx, s.Client(), stack, send)
+func (d *stackDeploy) run(ctx context.Context) error {
+	stack, err := d.source.load(ctx, d.cli.In())
 	if err != nil {
 		return err
 	}
-	return stacks.ShowDryRun(s.Cli, plan)
+	converted, err := d.convert(ctx, stack)
+	if err != nil {
+		return err
+	}
+	result, err := stacks.Apply(ctx, d.cli, converted, d.Options)
+	switch {
+	case err != nil:
+		return d.source.addLocation(err)
+	case d.DryRun:
+		return stacks.ShowDryRun(d.cli, result.Plan)
+	case d.detached:
+		return nil
+	case !d.wait:
+		fmt.Fprintln(d.cli.Err(), "Since --detach=false was not specified, tasks will be created in the background.")
+		result.Changes = nil
+	}
+	return result.Await(ctx, d.cli, d.timeout, d.quiet)
+}
+
+// convert returns the specs of a stack with the digests of its built images. It builds last, so that mistakes show before a long build.
+func (d *stackDeploy) convert(ctx context.Context, stack *specs.Stack) (stacks.Specs, error) {
+	builds, err := d.planBuilds(ctx, stack)
+	if err != nil {
+		return stacks.Specs{}, d.source.addLocation(err)
+	}
+	converted, err := stack.Convert(d.source.stack, d.source.readNamed)
+	if err != nil {
+		return converted, d.source.addLocation(err)
+	}
+	d.source.warn(d.cli.Err(), stack.Ignored)
+	d.source.printDifferences(d.cli.Err(), stack)
+	refs, err := builds.run(ctx, converted, d.Prune)
+	specs.Pin(converted, refs)
+	return converted, err
+}
+
+// planBuilds plans all builds. Without --build, it finds the images of the last deploy instead.
+func (d *stackDeploy) planBuilds(ctx context.Context, stack *specs.Stack) (*stackBuild, error) {
+	b := &stackBuild{cli: d.cli, source: d.source, quiet: d.quiet, dryRun: d.DryRun, existing: map[string]string{}}
+	for name, s := range stack.Services {
+		switch {
+		case !s.Built:
+			continue
+		case d.build:
+			return b, b.planAll(ctx, stack)
+		case s.Image == "":
+			tag := specs.DefaultImage(d.source.stack, name)
+			ref, err := deployedImage(ctx, d.cli.Client(), d.source.stack+"_"+name, tag)
+			if err != nil {
+				return nil, fmt.Errorf("services.%s.build: %w", name, err)
+			}
+			b.existing[tag] = ref
+		}
+		b.skipped = append(b.skipped, name)
+	}
+	return b, nil
+}
+
+// deployedImage returns the image that an earlier deploy has built for a service.
+func deployedImage(ctx context.Context, api client.APIClient, service, tag string) (string, error) {
+	found, err := api.ServiceInspect(ctx, service, client.ServiceInspectOptions{})
+	if err != nil && !errdefs.IsNotFound(err) {
+		return "", err
+	}
+	if c := found.Service.Spec.TaskTemplate.ContainerSpec; c != nil && strings.HasPrefix(c.Image, tag+"@") {
+		return c.Image, nil
+	}
+	return "", errors.New("the image has not been built yet; add --build")
 }

@@ -1,22 +1,19 @@
 package compose
 
 import (
-	"context"
-	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/moby/moby/api/types/swarm"
-	"github.com/moby/moby/client"
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
@@ -47,69 +44,34 @@ func TestComposeSpecificationIsConverted(t *testing.T) {
 }
 
 // stackOf loads a stack from files.
-func stackOf(t *testing.T, names ...string) (*composeSource, *stackConfig) {
+func stackOf(t *testing.T, names ...string) (*composeSource, *specs.Stack) {
 	t.Helper()
 	s := &composeSource{names: names, stack: "shop"}
-	if err := s.read(strings.NewReader("")); err != nil {
-		t.Fatal(err)
-	}
-	r, err := s.load(t.Context())
+	stack, err := s.load(t.Context(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = r.close() }) // removes files in memory
-	return s, r
+	return s, stack
+}
+
+func specsOf(t *testing.T, file string) stacks.Specs {
+	t.Helper()
+	s, stack := stackOf(t, file)
+	converted, err := stack.Convert(s.stack, s.readNamed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return converted
 }
 
 func TestDockerLoadsVersion3(t *testing.T) {
-	if s, _ := stackOf(t, "testdata/format3.yaml"); s.dockerErr != nil {
-		t.Errorf("docker's reader refuses the format 3.x: %v", s.dockerErr)
-	}
-}
-
-// recordingClient stores created objects.
-type recordingClient struct {
-	client.APIClient
-	service swarm.ServiceSpec
-	network client.NetworkCreateOptions
-}
-
-func (r *recordingClient) ServiceCreate(_ context.Context, o client.ServiceCreateOptions) (client.ServiceCreateResult, error) {
-	r.service = o.Spec
-	return client.ServiceCreateResult{}, nil
-}
-
-func (r *recordingClient) NetworkCreate(_ context.Context, _ string, o client.NetworkCreateOptions) (client.NetworkCreateResult, error) {
-	r.network = o
-	return client.NetworkCreateResult{}, nil
-}
-
-func TestAdditionsAreInSpecs(t *testing.T) {
-	t.Setenv("KEY", "sesame")
-	_, r := stackOf(t, "testdata/specification.yaml")
-	var kept recordingClient
-	c := &stackClient{APIClient: &kept, stack: "shop", more: r.additions}
-	spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "shop_web"}, TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{}}}
-	if _, err := c.ServiceCreate(t.Context(), client.ServiceCreateOptions{Spec: spec}); err != nil {
-		t.Fatal(err)
-	}
-	got := kept.service.TaskTemplate.ContainerSpec
-	if !slices.Equal(got.Groups, []string{"100"}) || !slices.Equal(got.DNSConfig.Options, []string{"ndots:3"}) || !got.Privileges.NoNewPrivileges {
-		t.Errorf("the service is %+v", got)
-	}
-	if _, err := c.NetworkCreate(t.Context(), "shop_front", client.NetworkCreateOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	if kept.network.EnableIPv6 == nil || !*kept.network.EnableIPv6 || kept.network.IPAM == nil ||
-		len(kept.network.IPAM.Config) != 1 || kept.network.IPAM.Config[0].Gateway != netip.MustParseAddr("10.90.0.1") {
-		t.Errorf("the network is %+v", kept.network)
+	if s, _ := stackOf(t, "testdata/format3.yaml"); s.fallback != nil {
+		t.Errorf("docker's reader refuses the format 3.x: %v", s.fallback)
 	}
 }
 
 func TestSwapExcludesMemory(t *testing.T) {
-	_, r := stackOf(t, clitest.File(t, "services: {a: {image: x, mem_limit: 64m, memswap_limit: 96m, mem_swappiness: 10}}"))
-	spec := swarm.ServiceSpec{TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{}}}
-	r.additions.services["a"](&spec)
+	spec := specsOf(t, clitest.File(t, "services: {a: {image: x, mem_limit: 64m, memswap_limit: 96m, mem_swappiness: 10}}")).Services["a"]
 	if got := spec.TaskTemplate.Resources; *got.SwapBytes != 32<<20 || *got.MemorySwappiness != 10 {
 		t.Errorf("resources %+v", got)
 	}
@@ -143,7 +105,8 @@ func TestInvalidComposeFiles(t *testing.T) {
 		{"no YAML", "services: [", "did not find"},
 		{"typing error in the old format", "version: '3.8'\n" + web + "    imagee: y\n", "compose.yaml:5: services.web: additional property 'imagee' is not allowed"},
 		{"typing error in the new one", web + "    imagee: y\n", "services.web.imagee: the Compose formats have no such key"},
-		{"range of ports", web + "    group_add: [g]\n    ports: [{target: 80, published: 8000-8010}]", "compose.yaml:5: services.web.ports.published: Swarm does not support \"8000-8010\": it must be a single number"},
+		{"range of ports", web + "    group_add: [g]\n    ports: [{target: 80, published: 8000-8010}]",
+			"compose.yaml:5: services.web.ports.0.published: Swarm does not support \"8000-8010\": it must be a single number"},
 		{"port", web + "    ports:\n      - 80:99999\n", "compose.yaml:5: invalid containerPort: 99999"},
 		{"option that Swarm has not", web + "    security_opt: [label=user:u]", "compose.yaml:4: services.web.security_opt: Swarm does not support label=user:u"},
 		{"missing variable", web + "secrets: {s: {environment: MESHD_TEST_MISSING}}", "compose.yaml:4: secrets.s: the environment variable MESHD_TEST_MISSING is not set"},
@@ -223,7 +186,7 @@ func TestTextInPrintedConfig(t *testing.T) {
 func checkPrintedConfig(t *testing.T, name, quotedName, more string) {
 	t.Helper()
 	file := clitest.File(t, "services: {web: {image: x, env_file: ["+quotedName+"]}}\n"+more)
-	variables := utf16(t, "A=1\n", unicode.LittleEndian) // passed to Docker's loader as a decoded copy
+	variables := utf16(t, "A=1\n", unicode.LittleEndian)
 	if err := os.WriteFile(filepath.Join(filepath.Dir(file), name), []byte(variables), 0o600); err != nil {
 		t.Fatal(err)
 	}

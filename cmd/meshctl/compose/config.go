@@ -11,6 +11,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
@@ -66,7 +67,7 @@ func (o *Options) rawModel(ctx context.Context) (_ map[string]any, err error) {
 func (o *Options) lists(p *types.Project) map[string][]string {
 	all := map[string][]string{"services": p.ServiceNames(), "volumes": p.VolumeNames(), "networks": p.NetworkNames(), "profiles": p.AllServices().GetProfiles()}
 	for name, s := range p.Services {
-		all["images"] = append(all["images"], cmp.Or(s.Image, o.source.newStackConfig().defaultImage(name)))
+		all["images"] = append(all["images"], cmp.Or(s.Image, specs.DefaultImage(p.Name, name)))
 	}
 	return all
 }

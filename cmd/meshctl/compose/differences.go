@@ -11,7 +11,9 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/cli"
 	dockerloader "github.com/docker/cli/cli/compose/loader"
+	dockertypes "github.com/docker/cli/cli/compose/types"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
@@ -19,8 +21,9 @@ import (
 var composeKeys = []string{"container_name", "devices", "gpus", "links", "network_mode", "privileged", "shm_size", "volumes_from"}
 
 // printDifferences says where "stack deploy" reads the files differently from Docker's command, and from Compose.
-func (r *stackConfig) printDifferences(w io.Writer) {
-	s, all := r.source, r.differences
+func (s *composeSource) printDifferences(w io.Writer, stack *specs.Stack) {
+	defer printDeprecated(w, stack.Config.Services)
+	all := s.differences
 	if s.fallback != nil {
 		fmt.Fprintf(w, "Note: reading the Compose Specification instead of the format of \"docker stack\" (%.200s). "+
 			"It has other rules for merging files, for && in commands and for ranges of ports.\n", terminal.Printable(s.fallback.Error()))
@@ -39,7 +42,7 @@ func (r *stackConfig) printDifferences(w io.Writer) {
 		config, _ := dockerloader.ParseYAML(file.text) // the loader has reported errors
 		for name, service := range services(config) {
 			all = append(all, differencesOf(service)...)
-			if service["restart"] == "no" && slices.Contains(r.ignored, "restart") {
+			if service["restart"] == "no" && slices.Contains(stack.Ignored, specs.ServiceKey(name, "restart")) {
 				all = append(all, `ignores restart: "no"`)
 			}
 			if service["profiles"] != nil {
@@ -50,6 +53,19 @@ func (r *stackConfig) printDifferences(w io.Writer) {
 	if slices.Sort(all); len(all) > 0 {
 		fmt.Fprintf(w, "Note: unlike Compose, this command %s. To run the project as Compose does, use \"meshctl compose up\".\n",
 			terminal.Printable(strings.Join(slices.Compact(all), "; ")))
+	}
+}
+
+func printDeprecated(w io.Writer, all dockertypes.Services) {
+	var text string
+	if slices.ContainsFunc(all, func(s dockertypes.ServiceConfig) bool { return s.ContainerName != "" }) {
+		text += "container_name: " + dockertypes.DeprecatedProperties["container_name"] + "\n\n"
+	}
+	if slices.ContainsFunc(all, func(s dockertypes.ServiceConfig) bool { return len(s.Expose) > 0 }) {
+		text += "expose: " + dockertypes.DeprecatedProperties["expose"] + "\n\n"
+	}
+	if text != "" {
+		fmt.Fprint(w, "Ignoring deprecated options:\n\n"+text)
 	}
 }
 
@@ -72,9 +88,9 @@ func differencesOf(service map[string]any) (all []string) {
 }
 
 // compareEnvFile records whether Compose would find other values in an env_file.
-func (r *stackConfig) compareEnvFile(name string, text []byte) {
+func (s *composeSource) compareEnvFile(name string, text []byte) {
 	literal, parsed, empty := map[string]string{}, map[string]string{}, func(string) (string, bool) { return "", true }
 	if parseVariables(rawFormat, name, text, literal, empty) == nil && parseVariables(dotEnvFormat, name, text, parsed, empty) == nil && !maps.Equal(literal, parsed) {
-		r.differences = append(r.differences, "takes quotes, $ and # in "+filepath.Base(name)+" literally")
+		s.differences = append(s.differences, "takes quotes, $ and # in "+filepath.Base(name)+" literally")
 	}
 }

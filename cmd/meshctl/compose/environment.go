@@ -3,12 +3,15 @@ package compose
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/compose-spec/compose-go/v2/cli"
@@ -115,4 +118,50 @@ func (s *composeSource) onlyInDotEnv() (names []string) {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// readEnvFiles reads the files of a stack's env_file by Docker's rules. It returns their variables, and the files that exist.
+func (s *composeSource) readEnvFiles(files []types.EnvFile, resolve func(string) string) (_ types.Mapping, found []types.EnvFile, _ error) {
+	variables := types.Mapping{}
+	for _, file := range files {
+		path := resolve(file.Path)
+		text, err := s.readNamed(path)
+		if errors.Is(err, fs.ErrNotExist) && !bool(file.Required) {
+			continue
+		}
+		if err == nil {
+			text, err = input.DecodeText(path, text)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		s.compareEnvFile(path, text)
+		for i, line := range bytes.Split(text, []byte("\n")) {
+			entry, err := kvfile.ParseFromReader(bytes.NewReader(line), s.env.Resolve)
+			if err != nil {
+				return nil, nil, fmt.Errorf(`%s:%d: %w; "meshctl compose up" reads the syntax of Compose`, path, i+1, err)
+			}
+			maps.Copy(variables, types.NewMapping(entry))
+		}
+		found = append(found, file)
+	}
+	return variables, found, nil
+}
+
+// resolveAsDocker completes the variables of a stack's services. As in Docker's loader, an empty one gets its value from the environment.
+func (s *composeSource) resolveAsDocker(p *types.Project) error {
+	for name, service := range p.Services {
+		variables, found, err := s.readEnvFiles(service.EnvFiles, strings.Clone)
+		if err != nil {
+			return fmt.Errorf("services.%s.env_file: %w", name, err)
+		}
+		service.EnvFiles, service.Environment = found, variables.ToMappingWithEquals().OverrideBy(service.Environment)
+		for key, value := range service.Environment {
+			if outer, set := s.env[key]; set && (value == nil || *value == "") {
+				service.Environment[key] = &outer
+			}
+		}
+		p.Services[name] = service
+	}
+	return nil
 }

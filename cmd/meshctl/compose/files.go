@@ -18,6 +18,7 @@ import (
 
 // readNamed reads a file that a Compose file refers to.
 func (s *composeSource) readNamed(path string) ([]byte, error) {
+	path = within(s.dir, path)
 	if s.files == nil {
 		s.files = map[string]func() ([]byte, error){}
 	}

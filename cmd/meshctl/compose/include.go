@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/compose-spec/compose-go/v2/types"
+
 	"github.com/meshd/meshd/cmd/meshctl/input"
 )
 
@@ -67,7 +69,14 @@ func (in *includes) record(path string) error {
 }
 
 // checkDates returns an error if a date of an included file has become a timestamp in the loaded project.
-func (s *composeSource) checkDates(project []byte) error {
+func (s *composeSource) checkDates(p *types.Project) error {
+	if len(s.included) == 0 {
+		return nil
+	}
+	project, err := flowYAML(p)
+	if err != nil {
+		return err
+	}
 	for _, file := range s.included {
 		for _, date := range file.dates {
 			var t time.Time

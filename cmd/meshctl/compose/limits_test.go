@@ -42,7 +42,7 @@ func TestComposeLimits(t *testing.T) {
 	const web = "services:\n  web:\n    image: web\n"
 	for name, c := range map[string]struct{ text, refusal string }{
 		"small files":         {web + "    env_file: small\nsecrets:\n  s:\n    file: ./small\n  none:\n    file: /dev/null\n", ""},
-		"a file that is away": {web + "secrets:\n  s:\n    file: nowhere\n", ""},
+		"a file that is away": {web + "secrets:\n  s:\n    file: nowhere\n", "no such file"},
 		"no YAML":             {"{", "did not find"},
 		"env_file":            {web + "    env_file:\n    - small\n    - path: large\n", "larger than"},
 		"variable":            {web + "    env_file: ${LARGE}\n", "larger than"},
@@ -80,12 +80,9 @@ func TestComposeLimits(t *testing.T) {
 func loadFile(t *testing.T, path string) error {
 	t.Helper()
 	s := composeSource{names: []string{path}, stack: "shop"}
-	if err := s.read(strings.NewReader("")); err != nil {
-		return err
+	stack, err := s.load(t.Context(), nil)
+	if err == nil {
+		_, err = stack.Convert(s.stack, s.readNamed)
 	}
-	r, err := s.load(t.Context())
-	if err != nil {
-		return err
-	}
-	return r.close()
+	return err
 }

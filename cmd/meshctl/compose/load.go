@@ -1,4 +1,4 @@
-// Package compose loads Compose files for `meshctl stack`, and passes them to Docker's command in format 3.x.
+// Package compose loads Compose files and builds their images. It also has `stack deploy` and `stack config`.
 //
 // It needs two loaders. Docker's comes first, so that a file means the same as for `docker stack`: compose-go merges several files
 // by other rules, ends a command at "&&", and does not expand ports such as 8000-8002:80. compose-go reads the files that need
@@ -10,21 +10,19 @@ package compose
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	dockerloader "github.com/docker/cli/cli/compose/loader"
-	"github.com/docker/cli/cli/compose/schema"
-	dockertypes "github.com/docker/cli/cli/compose/types"
-	"github.com/moby/moby/api/types/swarm"
-	"github.com/moby/moby/client"
+	"github.com/mattn/go-shellwords"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/input"
 )
 
@@ -40,23 +38,26 @@ type composeSource struct {
 	included []*composeText
 	// files caches the other files by path, because a pipe can be read only once.
 	files map[string]func() ([]byte, error)
-	// dockerErr is the error of Docker's loader.
-	dockerErr error
+	// differences lists what Compose would read otherwise.
+	differences []string
 	// fallback says why the other loader has read the files, or is nil.
 	fallback error
 }
 
-// read reads all files. If there are none, Docker's command reports the error.
+// read reads all files.
 func (s *composeSource) read(stdin io.Reader) error {
+	if len(s.names) == 0 {
+		return errors.New("specify a Compose file (with --compose-file)")
+	}
 	first := "."
-	if len(s.names) > 0 && s.names[0] != "-" {
+	if s.names[0] != "-" {
 		first = filepath.Dir(s.names[0])
 	}
 	var err error
 	if s.dir, err = filepath.Abs(first); err != nil {
 		return err
 	}
-	s.env = environ()
+	s.env = types.NewMapping(os.Environ())
 	for _, name := range s.names {
 		var data []byte
 		if name == "-" {
@@ -76,112 +77,27 @@ func (s *composeSource) read(stdin io.Reader) error {
 	return nil
 }
 
-// load loads the files with Docker's loader. Only if that fails, it uses the loader of the
-// Compose Specification.
-func (s *composeSource) load(ctx context.Context) (*stackConfig, error) {
-	r, err := s.loadWithDocker()
-	if err == nil {
-		if err := r.restrictPorts(); err != nil {
-			return nil, errors.Join(err, r.close())
-		}
-		return r, nil
+// load reads the files of a stack with Docker's loader. Only if that fails, it uses the loader of the Compose Specification.
+func (s *composeSource) load(ctx context.Context, stdin io.Reader) (*specs.Stack, error) {
+	if err := s.read(stdin); err != nil {
+		return nil, err
 	}
-	if s.fallback = err; !errors.Is(err, errLosesKeys) {
-		s.dockerErr = err
+	stack, err := s.loadFormat3()
+	if s.fallback != nil {
+		stack, err = s.loadSpecification(ctx)
 	}
-	return s.convertProject(ctx)
+	return stack, s.addLocation(err)
 }
 
-// loadWithDocker returns the stack as loaded by Docker's loader.
-func (s *composeSource) loadWithDocker() (_ *stackConfig, err error) {
-	r := s.newStackConfig()
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, r.close())
-		}
-	}()
-	details := dockertypes.ConfigDetails{WorkingDir: s.dir, Environment: environ()}
-	for _, text := range s.texts {
-		config, err := dockerloader.ParseYAML(text.text)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", text.name, err)
-		}
-		if losesKeys(config) {
-			return nil, errLosesKeys
-		}
-		if err := cmp.Or(s.keepAddresses(config), r.decodeEnvFiles(config, s.resolve)); err != nil {
-			return nil, err
-		}
-		details.ConfigFiles = append(details.ConfigFiles, dockertypes.ConfigFile{Filename: text.name, Config: config})
-	}
-	details.Version = schema.Version(details.ConfigFiles[0].Config)
-	config, err := dockerloader.Load(details, func(o *dockerloader.Options) { o.SkipInterpolation = s.raw })
+func (s *composeSource) loadSpecification(ctx context.Context) (*specs.Stack, error) {
+	p, err := s.project(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if r.config, err = toMap(config); err != nil {
+	if err := cmp.Or(s.checkDates(p), s.checkHookLines(), s.resolveAsDocker(p)); err != nil {
 		return nil, err
 	}
-	for _, service := range services(r.config) {
-		removeDuplicates(service)
-	}
-	for _, service := range config.Services {
-		if err := r.addService(types.ServiceConfig{Name: service.Name, ContainerSpec: types.ContainerSpec{
-			SecurityOpt: service.SecurityOpt, Tmpfs: types.StringList(service.Tmpfs)}}); err != nil {
-			return nil, err
-		}
-	}
-	for kind, all := range map[string]map[string]any{"secrets": mapAt(r.config, "secrets"), "configs": mapAt(r.config, "configs")} {
-		for name := range all {
-			file, _ := mapAt(all, name)["file"].(string)
-			if err := r.useMemoryFile(kind, name, types.FileObjectConfig{File: file}); err != nil {
-				return nil, err
-			}
-		}
-	}
-	for _, file := range details.ConfigFiles {
-		r.keepBuilds(file.Config)
-		r.prune(file.Config)
-	}
-	return r, nil
-}
-
-// removeDuplicates removes repeated list items. Docker's loader concatenates the lists of several
-// files and then rejects its own output.
-func removeDuplicates(service map[string]any) {
-	for key, value := range service {
-		list, ok := value.([]any)
-		if !ok || key == "command" || key == "entrypoint" {
-			continue
-		}
-		var once []any
-		seen := map[string]bool{} // a port range is a list with thousands of items
-		for _, one := range list {
-			text, err := json.Marshal(one)
-			if err == nil && seen[string(text)] {
-				continue
-			}
-			seen[string(text)] = true
-			once = append(once, one)
-		}
-		service[key] = once
-	}
-	for name := range mapAt(service, "networks") {
-		removeDuplicates(mapAt(service, "networks", name))
-	}
-}
-
-// errLosesKeys means that the other loader has to be used.
-var errLosesKeys = errors.New("a part of the file is dropped by Docker's loader")
-
-// losesKeys reports whether a file has a key that Docker's loader accepts but drops.
-func losesKeys(config map[string]any) bool {
-	for _, service := range services(config) {
-		if _, ok := service["oom_score_adj"]; ok || hasDetails(service) {
-			return true
-		}
-	}
-	return false
+	return specs.FromProject(p)
 }
 
 // isVersion3 reports whether the first file declares version 3.x. Then the error of Docker's
@@ -208,7 +124,7 @@ func (s *composeSource) project(ctx context.Context, more ...func(*loader.Option
 		o.SkipNormalization, o.SkipInterpolation = true, s.raw // Swarm chooses its own defaults
 		o.SkipConsistencyCheck = true                          // it checks requirements that only Compose has
 		o.ResolvePaths = true
-		o.SkipResolveEnvironment = true // Docker's loader does it, with its own rules for env_file
+		o.SkipResolveEnvironment = true // a stack has Docker's rules for env_file
 		o.SkipResolveLabels = true      // it reads only UTF-8
 		o.SkipDefaultValues = true
 		o.ResourceLoaders = []loader.ResourceLoader{&includes{source: s, uses: map[string]int{}}}
@@ -216,8 +132,8 @@ func (s *composeSource) project(ctx context.Context, more ...func(*loader.Option
 			change(o)
 		}
 	})
-	if err != nil && s.dockerErr != nil && (s.isVersion3() || errors.Is(err, errWrongType)) {
-		return nil, s.dockerErr
+	if err != nil && s.fallback != nil && !errors.Is(s.fallback, errLosesKeys) && (s.isVersion3() || errors.Is(err, errWrongType)) {
+		return nil, s.fallback
 	}
 	if err != nil {
 		return nil, err
@@ -240,120 +156,19 @@ func catchWrongType(file string, err *error) {
 	}
 }
 
-// stackConfig is a Compose project in the version 3.x format.
-type stackConfig struct {
-	config map[string]any
-	// ignored lists the keys that Swarm does not support.
-	ignored []string
-	// notes has the messages of "compose up". Each begins with the path of a key.
-	notes []string
-	// differences lists what Compose would do otherwise.
-	differences []string
-	// boundOnHost lists the services that have a port in mode host with an address.
-	boundOnHost []string
-	additions   additions
-	source      *composeSource
-	memoryFiles []io.Closer
-	// origins maps the paths of memory files to the original text in the Compose file.
-	origins map[string]string
-}
-
-// convertProject loads the files according to the Compose Specification and converts them to
-// version 3.x.
-func (s *composeSource) convertProject(ctx context.Context) (*stackConfig, error) {
-	p, err := s.project(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r := s.newStackConfig()
-	if err := r.fill(p); err != nil {
-		return nil, errors.Join(err, r.close())
-	}
-	return r, nil
-}
-
-// fill sets the configuration to a project in version 3.x.
-func (r *stackConfig) fill(p *types.Project) error {
-	text, err := flowYAML(p)
-	if err := cmp.Or(err, r.source.checkDates(text)); err != nil {
-		return err
-	}
-	if r.config, err = dockerloader.ParseYAML(text); err != nil {
-		return err
-	}
-	delete(r.config, "name") // the stack's name is an argument of the command
-	r.config["version"] = "3.13"
-	if err := r.convert(p); err != nil {
-		return err
-	}
-	err = cmp.Or(r.restrictPorts(), r.decodeEnvFiles(r.config, strings.Clone))
-	r.prune(r.config)
-	return err
-}
-
-func (s *composeSource) newStackConfig() *stackConfig {
-	return &stackConfig{
-		source:    s,
-		origins:   map[string]string{},
-		additions: additions{map[string]func(*swarm.ServiceSpec){}, map[string]func(*client.NetworkCreateOptions){}},
-	}
-}
-
-// services returns the services of a configuration by name.
-func services(config map[string]any) map[string]map[string]any {
-	all := map[string]map[string]any{}
-	named, _ := config["services"].(map[string]any)
-	for name, service := range named {
-		if service, ok := service.(map[string]any); ok {
-			all[name] = service
+// checkHookLines refuses a step such as "migrate && seed". compose-go would drop all but its first command, and the step would succeed.
+func (s *composeSource) checkHookLines() error {
+	for _, file := range s.allFiles() {
+		config, _ := dockerloader.ParseYAML(file.text) // the loader reports errors
+		for name, service := range services(config) {
+			for _, step := range mappings(service["pre_start"]) {
+				line, _ := step["command"].(string)
+				parser := shellwords.NewParser()
+				if _, err := parser.Parse(line); err == nil && parser.Position >= 0 {
+					return fmt.Errorf("services.%s.pre_start: %q needs a shell: write sh -c '...'", name, line)
+				}
+			}
 		}
 	}
-	return all
-}
-
-// yaml returns the configuration as input for Docker's loader. With escaped set, dollar signs are
-// escaped, because the loader substitutes variables again.
-func (r *stackConfig) yaml(escaped bool) ([]byte, error) {
-	if escaped {
-		r.config = escape(r.config).(map[string]any)
-	}
-	return flowYAML(r.config)
-}
-
-func escape(value any) any {
-	switch v := value.(type) {
-	case string:
-		return strings.ReplaceAll(v, "$", "$$")
-	case []any:
-		for i := range v {
-			v[i] = escape(v[i])
-		}
-	case map[string]any:
-		for key := range v {
-			v[key] = escape(v[key])
-		}
-	}
-	return value
-}
-
-// close removes the files in memory.
-func (r *stackConfig) close() error {
-	var errs []error
-	for _, f := range r.memoryFiles {
-		errs = append(errs, f.Close())
-	}
-	return errors.Join(errs...)
-}
-
-// restoreOrigins replaces the paths of memory files with the original text.
-func (r *stackConfig) restoreOrigins(text string) string {
-	for path, origin := range r.origins {
-		text = strings.ReplaceAll(text, path+"\n", origin+"\n")
-	}
-	return text
-}
-
-// errUnsupported returns the error for a value that version 3.x cannot express.
-func errUnsupported(service, key string, value any) error {
-	return fmt.Errorf("services.%s.%s: Swarm does not support %v", service, key, value)
+	return nil
 }

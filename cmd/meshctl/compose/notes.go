@@ -5,23 +5,44 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
+	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
-// ignore records that a key of a service has no effect.
-func (r *stackConfig) ignore(service, key string) { r.ignoreAt("services."+service+"."+key, key) }
-
-// ignoreAt records that the key at a path has no effect. "stack deploy" prints only its short name.
-func (r *stackConfig) ignoreAt(path, short string) {
-	r.ignored, r.notes = append(r.ignored, short), append(r.notes, path+": it has no effect in a cluster")
+// warn prints the warnings of "stack" about settings that have no effect or change.
+func (s *composeSource) warn(w io.Writer, ignored []specs.Key) {
+	s.warnOfValues(w)
+	if names := s.onlyInDotEnv(); len(names) > 0 {
+		fmt.Fprintf(w, "Warning: unlike Compose, a stack does not read .env; export these variables to use them: %s\n",
+			terminal.Printable(strings.Join(names, ", ")))
+	}
+	var names []string
+	for _, key := range ignored {
+		names = append(names, key.Short)
+	}
+	slices.Sort(names)
+	if len(names) > 0 {
+		fmt.Fprintf(w, "Ignoring unsupported options: %s\n\n", terminal.Printable(strings.Join(slices.Compact(names), ", ")))
+	}
 }
 
-// printNotes prints the notes with their files and lines.
-func (r *stackConfig) printNotes(w io.Writer) {
-	r.source.warnOfValues(w)
-	for _, note := range slices.Compact(slices.Sorted(slices.Values(r.notes))) {
-		fmt.Fprintln(w, "Note: "+terminal.Printable(r.source.addLocation(errors.New(note)).Error()))
+// PrintNotes says how keys differ from Compose, with their files and lines.
+func (o *Options) PrintNotes(w io.Writer, notes []translate.Note) {
+	o.source.warnOfValues(w)
+	o.source.printNotes(w, notes)
+}
+
+func (s *composeSource) printNotes(w io.Writer, notes []translate.Note) {
+	var lines []string
+	for _, note := range notes {
+		lines = append(lines, note.Path+": "+note.Text)
+	}
+	slices.Sort(lines)
+	for _, line := range slices.Compact(lines) {
+		fmt.Fprintln(w, "Note: "+terminal.Printable(s.addLocation(errors.New(line)).Error()))
 	}
 }
 
@@ -34,15 +55,15 @@ func (s *composeSource) warnOfValues(w io.Writer) {
 	}
 }
 
-// addLocations calls addLocation for each of several joined errors.
-func (s *composeSource) addLocations(err error) error {
+// Locate adds their files and lines to errors that begin with the path of a key.
+func (o *Options) Locate(err error) error {
 	joined, ok := err.(interface{ Unwrap() []error }) //nolint:errorlint // an error around them has its own text
 	if !ok {
-		return s.addLocation(err)
+		return o.source.addLocation(err)
 	}
 	var all []error
 	for _, one := range joined.Unwrap() {
-		all = append(all, s.addLocations(one))
+		all = append(all, o.Locate(one))
 	}
 	return errors.Join(all...)
 }

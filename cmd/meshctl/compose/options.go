@@ -64,6 +64,18 @@ func (o *Options) Load(ctx context.Context, services ...string) (*types.Project,
 	return o.source.resolveFiles(p)
 }
 
+// CheckLoaded returns an error if the loader has changed the meaning of a value, so that the project must not be deployed.
+func (o *Options) CheckLoaded(p *types.Project) error {
+	return o.Locate(cmp.Or(o.source.checkDates(p), o.source.checkHookLines()))
+}
+
+// Disk returns the files of this machine, for the translation of a loaded project.
+func (o *Options) Disk() translate.Disk {
+	return translate.Disk{
+		Stat: os.Stat, Lstat: os.Lstat, ReadDir: os.ReadDir, ReadFile: o.source.readNamed, EvalSymlinks: filepath.EvalSymlinks,
+	}
+}
+
 // Written is like Load, but returns nil if the project has no file. As in Compose, -p alone does not mean the file of the working directory.
 func (o *Options) Written(ctx context.Context, services ...string) (*types.Project, error) {
 	if o.ProjectName != "" && len(o.Files) == 0 {

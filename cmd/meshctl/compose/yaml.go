@@ -58,3 +58,43 @@ func restyle(node *yaml.Node, escaped bool) {
 		restyle(child, escaped && (node.Kind != yaml.MappingNode || i%2 == 1))
 	}
 }
+
+// services returns the services of a parsed file by name.
+func services(config map[string]any) map[string]map[string]any {
+	all := map[string]map[string]any{}
+	named, _ := config["services"].(map[string]any)
+	for name, service := range named {
+		if service, ok := service.(map[string]any); ok {
+			all[name] = service
+		}
+	}
+	return all
+}
+
+// mappings returns the items of a parsed list that are mappings.
+func mappings(list any) (all []map[string]any) {
+	items, _ := list.([]any)
+	for _, item := range items {
+		if m, ok := item.(map[string]any); ok {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+// escape doubles the dollar signs in a parsed value.
+func escape(value any) any {
+	switch v := value.(type) {
+	case string:
+		return strings.ReplaceAll(v, "$", "$$")
+	case []any:
+		for i := range v {
+			v[i] = escape(v[i])
+		}
+	case map[string]any:
+		for key := range v {
+			v[key] = escape(v[key])
+		}
+	}
+	return value
+}

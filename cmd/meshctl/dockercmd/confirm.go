@@ -14,8 +14,8 @@ import (
 func Confirm(dockerCLI command.Cli, cmd *cobra.Command, names func(args []string) []string) {
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		began, detached := time.Now(), cmd.Flags().Changed("detach") && isSet(cmd, "detach")
-		if err := run(cmd, args); err != nil || detached || isSet(cmd, "dry-run") {
+		began, detached := time.Now(), cmd.Flags().Changed("detach") && IsSet(cmd, "detach")
+		if err := run(cmd, args); err != nil || detached || IsSet(cmd, "dry-run") {
 			return err
 		}
 		timeout, _ := cmd.Flags().GetDuration("timeout") // not all commands have it

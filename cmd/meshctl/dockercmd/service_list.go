@@ -36,7 +36,7 @@ func ShowAddresses(dockerCLI command.Cli, all []*cobra.Command) {
 		dockers := list.RunE
 		list.RunE = func(cmd *cobra.Command, args []string) error {
 			filter, ok := cmd.Flags().Lookup("filter").Value.(*opts.FilterOpt)
-			if !ok || isSet(cmd, "quiet") {
+			if !ok || IsSet(cmd, "quiet") {
 				return dockers(cmd, args)
 			}
 			filters := filter.Value()

@@ -23,7 +23,7 @@ func asleep(s swarm.Service) bool {
 func ShowSleep(dockerCLI command.Cli, inspect *cobra.Command) {
 	dockers := inspect.RunE
 	inspect.RunE = func(cmd *cobra.Command, names []string) error {
-		if err := dockers(cmd, names); err != nil || !isSet(cmd, "pretty") {
+		if err := dockers(cmd, names); err != nil || !IsSet(cmd, "pretty") {
 			return err
 		}
 		for _, name := range names {

@@ -11,12 +11,12 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// RequireHooks returns an error if a value of label.PreStart is not empty, and a manager would accept it without running the steps.
-func RequireHooks(ctx context.Context, api client.NodeAPIClient, hooks string) error {
-	if hooks == "" {
-		return nil
+// Require returns an error if a manager would accept the labels of a service, but skip its pre-start steps or its network policy.
+func Require(ctx context.Context, api client.NodeAPIClient, labels map[string]string) error {
+	if labels[label.PreStart] != "" {
+		return requireManagers(ctx, api, "pre_start and the label "+label.PreStart)
 	}
-	return requireManagers(ctx, api, "pre_start and the label "+label.PreStart)
+	return RequirePolicy(ctx, api, labels)
 }
 
 // RequirePolicy returns an error if labels belong to network policy, and a manager would accept them without enforcing them.

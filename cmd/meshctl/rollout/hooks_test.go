@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -20,11 +21,11 @@ func (m oneManager) NodeList(context.Context, client.NodeListOptions) (client.No
 }
 
 func TestHooksNeedNewManagers(t *testing.T) {
-	if RequireHooks(t.Context(), oneManager{}, "migrate") == nil {
+	if Require(t.Context(), oneManager{}, map[string]string{label.PreStart: "migrate"}) == nil {
 		t.Error("an old manager got a hook, want an error")
 	}
 	for hooks, m := range map[string]oneManager{"": {}, "migrate": {description: store.WithVersion(swarm.NodeDescription{}, "test")}} {
-		if err := RequireHooks(t.Context(), m, hooks); err != nil {
+		if err := Require(t.Context(), m, map[string]string{label.PreStart: hooks}); err != nil {
 			t.Errorf("hooks %q: %v", hooks, err)
 		}
 	}

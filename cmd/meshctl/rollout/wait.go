@@ -53,6 +53,18 @@ type Waiter struct {
 // Change is a request that the cluster has accepted.
 type Change = result.Change
 
+// Sent returns the change that a request has just made. It reads the service back at once, because another command may change it too.
+func Sent(ctx context.Context, api client.ServiceAPIClient, id string, sent swarm.ServiceSpec, rollback bool) Change {
+	change := Change{ID: id, Name: sent.Name, Rollback: rollback}
+	if container := sent.TaskTemplate.ContainerSpec; container != nil && !rollback {
+		change.Image = container.Image // Docker's client has added the tag and the digest in place
+	}
+	if found, err := api.ServiceInspect(ctx, id, client.ServiceInspectOptions{}); err == nil { // the wait tries again
+		change.Name, change.Stored = found.Service.Spec.Name, &found.Service
+	}
+	return change
+}
+
 // watch is the wait for one service.
 type watch struct {
 	*result.Watch

@@ -20,7 +20,7 @@ import (
 	"github.com/meshd/meshd/meshd/report"
 )
 
-// draft is a copy of the cluster's state on a manager. Docker's own command deploys to it, because Redirect changes its requests.
+// draft is a copy of the cluster's state on a manager. Docker's client writes to it, because Redirect changes its requests.
 type draft struct {
 	api        meshapi.Client
 	path       string
@@ -95,8 +95,10 @@ func Deploy(ctx context.Context, docker client.APIClient, stack report.DraftRequ
 	return done, unknownOutcome(err)
 }
 
-// DryRun calls send, and returns what its requests would change.
-func DryRun(ctx context.Context, docker client.APIClient, stack report.DraftRequest, send func(context.Context) error) (p report.Plan, _ error) {
+// dryRun calls send, and returns what its requests would change.
+func dryRun(
+	ctx context.Context, docker client.APIClient, stack report.DraftRequest, send func(context.Context) error,
+) (p report.Plan, _ error) {
 	d := &draft{api: meshapi.NewLasting(docker)}
 	defer d.end(ctx)
 	drafting, err := d.begin(ctx, docker, stack)

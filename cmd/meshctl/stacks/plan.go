@@ -5,6 +5,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
@@ -38,8 +39,12 @@ func printPlan(streams command.Streams, p report.Plan) {
 	if !p.Changes() {
 		fmt.Fprintln(streams.Out(), "No changes.")
 	}
-	for _, warning := range p.Warnings {
-		fmt.Fprintln(streams.Err(), "Warning: "+terminal.Printable(warning))
+	printWarnings(streams, p.Warnings)
+}
+
+func printWarnings(streams command.Streams, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(streams.Err(), "Warning: "+terminal.PrintableLines(strings.TrimSpace(warning)))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/compose/convert"
 	"github.com/moby/moby/api/types/container"
@@ -102,14 +103,14 @@ func CheckKept(ctx context.Context, cli command.Cli, services []swarm.Service) e
 }
 
 // adoptAll gives the anonymous volumes of the deployed tasks the names that the new version mounts there.
-func (d *projectDeploy) adoptAll(ctx context.Context) (err error) {
+func (d *projectDeploy) adoptAll(ctx context.Context, p *types.Project) (err error) {
 	for name := range d.written.Services {
 		switch spec, deployed := d.deployed[name]; {
 		case !deployed || d.DryRun:
 		case d.oldManager:
 			err = CheckKept(ctx, d.cli, []swarm.Service{{ID: spec.Name, Spec: spec}})
 		default:
-			err = d.adopt(ctx, name)
+			err = d.adopt(ctx, p, name)
 		}
 		if err != nil {
 			return err
@@ -118,12 +119,12 @@ func (d *projectDeploy) adoptAll(ctx context.Context) (err error) {
 	return nil
 }
 
-func (d *projectDeploy) adopt(ctx context.Context, name string) error {
+func (d *projectDeploy) adopt(ctx context.Context, p *types.Project, name string) error {
 	old := d.deployed[name]
 	var gained []mount.Mount
-	for _, v := range d.translated.Services[name].Volumes {
+	for _, v := range p.Services[name].Volumes {
 		had := slices.ContainsFunc(old.TaskTemplate.ContainerSpec.Mounts, func(m mount.Mount) bool { return m.Target == v.Target && m.Source != "" })
-		if volume := d.translated.Volumes[v.Source].Name; !had && volume == d.facts.KeptVolume(d.written, d.prepare(d.written.Services[name]), v.Target) {
+		if volume := p.Volumes[v.Source].Name; !had && volume == d.KeptVolume(d.written, d.prepare(d.written.Services[name]), v.Target) {
 			options := &mount.VolumeOptions{Labels: map[string]string{convert.LabelNamespace: d.written.Name}}
 			gained = append(gained, mount.Mount{Type: mount.TypeVolume, Source: volume, Target: v.Target, VolumeOptions: options})
 		}
@@ -150,11 +151,11 @@ func (d *projectDeploy) adopt(ctx context.Context, name string) error {
 	if !found || old.Labels[label.Once] == "true" {
 		return err
 	}
-	return d.mountAdopted(ctx, name, gained)
+	return d.mountAdopted(ctx, name, p.Services[name].Hostname, gained)
 }
 
 // mountAdopted adds mounts to the deployed version of a service. So it also has its data if the deploy is refused or rolled back.
-func (d *projectDeploy) mountAdopted(ctx context.Context, name string, gained []mount.Mount) error {
+func (d *projectDeploy) mountAdopted(ctx context.Context, name, hostname string, gained []mount.Mount) error {
 	found, err := d.cli.Client().ServiceInspect(ctx, d.deployed[name].Name, client.ServiceInspectOptions{})
 	if err != nil {
 		return err
@@ -164,7 +165,7 @@ func (d *projectDeploy) mountAdopted(ctx context.Context, name string, gained []
 	for _, m := range gained {
 		c.Mounts = append(slices.DeleteFunc(c.Mounts, func(o mount.Mount) bool { return o.Target == m.Target }), m)
 	}
-	c.Hostname = cmp.Or(c.Hostname, d.translated.Services[name].Hostname)
+	c.Hostname = cmp.Or(c.Hostname, hostname)
 	delete(s.Spec.Labels, label.After) // a rollback skips versions that were held
 	delete(s.Spec.Labels, label.PreStart)
 	_, err = d.cli.Client().ServiceUpdate(ctx, s.ID, client.ServiceUpdateOptions{Version: s.Version, Spec: s.Spec})
@@ -186,7 +187,7 @@ var engineHostname = regexp.MustCompile(`^[0-9a-f]{12}$|^\{\{if eq .Task.Slot "\
 
 // inheritHostnames lets each replica keep the host name of its container from Compose, or from an earlier meshd.
 func (d *projectDeploy) inheritHostnames(ctx context.Context) error {
-	d.facts.Hostnames = map[string]string{}
+	d.Hostnames = map[string]string{}
 	for name, s := range d.written.Services {
 		bySlot, old := map[int]string{}, d.deployed[name].TaskTemplate.ContainerSpec
 		switch {
@@ -197,7 +198,7 @@ func (d *projectDeploy) inheritHostnames(ctx context.Context) error {
 				}
 			}
 		case strings.HasPrefix(old.Hostname, "{{") && engineHostname.MatchString(old.Hostname):
-			d.facts.Hostnames[name] = old.Hostname
+			d.Hostnames[name] = old.Hostname
 		case old.Hostname != "":
 			bySlot[1] = old.Hostname
 		case !label.InProject(old):
@@ -212,7 +213,7 @@ func (d *projectDeploy) inheritHostnames(ctx context.Context) error {
 		const most = 9 // servers with data have few replicas
 		maps.DeleteFunc(bySlot, func(slot int, host string) bool { return slot < 1 || slot > most || !engineHostname.MatchString(host) })
 		if len(bySlot) > 0 {
-			d.facts.Hostnames[name] = hostnameOf(bySlot, max(s.GetScale(), d.Scale[name]), translate.Hostname(d.written.Name, name))
+			d.Hostnames[name] = hostnameOf(bySlot, max(s.GetScale(), d.Scale[name]), translate.Hostname(d.written.Name, name))
 		}
 	}
 	return nil

@@ -12,10 +12,11 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/compose/convert"
+	"github.com/moby/moby/api/pkg/authconfig"
 	"github.com/moby/moby/api/types/container"
 
-	"github.com/meshd/meshd/cmd/meshctl/compose"
 	"github.com/meshd/meshd/cmd/meshctl/images"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -23,24 +24,24 @@ import (
 )
 
 // runningImage returns the image that a service has now, or "".
-func (d *projectDeploy) runningImage(name string) string {
+func (d *facts) runningImage(name string) string {
 	if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil {
 		return c.Image
 	}
 	return d.inherited[name]
 }
 
-func (d *projectDeploy) pullsAlways(name string) bool {
+func (d *facts) pullsAlways(name string) bool {
 	return cmp.Or(d.Pull, d.written.Services[name].PullPolicy) == types.PullPolicyAlways
 }
 
 // imageName returns the name that the image of a service has in the cluster.
-func (d *projectDeploy) imageName(s types.ServiceConfig) string {
+func (d *facts) imageName(s types.ServiceConfig) string {
 	return cmp.Or(s.Image, strings.ToLower(d.written.Name+"_"+s.Name))
 }
 
 // composeImage returns the name that the image of a service has in Compose.
-func (d *projectDeploy) composeImage(s types.ServiceConfig) string {
+func (d *facts) composeImage(s types.ServiceConfig) string {
 	return cmp.Or(s.Image, d.written.Name+"-"+s.Name)
 }
 
@@ -50,7 +51,7 @@ func (d *projectDeploy) inheritImages(ctx context.Context) error {
 	d.inherited = map[string]string{}
 	for name, s := range d.written.Services {
 		tag, err := images.Tagged(d.imageName(s))
-		if err != nil || d.facts.Node == "" || !d.here.Ran || d.here.Taken && len(d.here.Containers) == 0 || d.runningImage(name) != "" || d.pullsAlways(name) {
+		if err != nil || d.Node == "" || !d.here.Ran || d.here.Taken && len(d.here.Containers) == 0 || d.runningImage(name) != "" || d.pullsAlways(name) {
 			continue
 		}
 		local, _ := d.cli.Client().ImageInspect(ctx, d.composeImage(s)) // it need not exist
@@ -73,22 +74,22 @@ func (d *projectDeploy) inheritImages(ctx context.Context) error {
 }
 
 // describeImages chooses the image of each service, and learns what it declares. Deployed services have that in a label.
-func (d *projectDeploy) describeImages(ctx context.Context, stack *compose.Stack) error {
-	d.facts.Images = map[string]project.Image{}
+func (d *projectDeploy) describeImages(ctx context.Context, stack stacks.Specs) error {
+	d.Images = map[string]project.Image{}
 	for name, spec := range d.deployed {
 		var known project.Image
 		_ = json.Unmarshal([]byte(spec.Labels[label.ImageFacts]), &known) // otherwise the manager is asked
-		d.facts.Images[name] = known
+		d.Images[name] = known
 	}
 	for _, name := range d.written.ServiceNames() {
-		written := stack.Image(name)
-		auth, _ := command.RetrieveAuthTokenFromImage(d.cli.ConfigFile(), written) // the deploy reports the error
+		written := stack.Services[name].TaskTemplate.ContainerSpec.Image
+		auth, _ := d.login(written) // the deploy reports the error
 		ref, err := d.resolve(ctx, name, written)
 		if err != nil {
 			return fmt.Errorf("service %s: %w", name, err)
 		}
-		req := project.ImageRequest{Project: d.written.Name, Ref: ref, Auth: onlyLogin(auth)}
-		image := d.facts.Images[name]
+		req := project.ImageRequest{Project: d.written.Name, Ref: ref, Auth: auth}
+		image := d.Images[name]
 		if image.Ref == req.Ref && strings.Contains(req.Ref, "@") {
 			continue
 		}
@@ -103,7 +104,7 @@ func (d *projectDeploy) describeImages(ctx context.Context, stack *compose.Stack
 		default: // only workers may be able to get it; the volumes of the last image stay
 			d.undescribed = append(d.undescribed, name)
 		}
-		d.facts.Images[name] = image
+		d.Images[name] = image
 	}
 	return nil
 }
@@ -147,7 +148,7 @@ func (d *projectDeploy) describe(ctx context.Context, name string, req project.I
 // revealsVolumes reports whether the new tasks show a VOLUME that was unknown before they ran. A second deploy then keeps it.
 func (d *projectDeploy) revealsVolumes(ctx context.Context) bool {
 	return !d.oldManager && slices.ContainsFunc(d.undescribed, func(name string) bool {
-		if d.runningImage(name) == d.facts.Images[name].Ref {
+		if d.runningImage(name) == d.Images[name].Ref {
 			return false
 		}
 		c, err := firstContainer(ctx, d.cli, d.written.Name+"_"+name)
@@ -157,4 +158,13 @@ func (d *projectDeploy) revealsVolumes(ctx context.Context) bool {
 		}
 		return unkept(c) != ""
 	})
+}
+
+// login returns the registry login for an image. It is "" without credentials, so that a service keeps the login that it has.
+func (d *projectDeploy) login(image string) (string, error) {
+	header, err := command.RetrieveAuthTokenFromImage(d.cli.ConfigFile(), image)
+	if a, _ := authconfig.Decode(header); cmp.Or(a.Username, a.Password, a.Auth, a.IdentityToken, a.RegistryToken) == "" {
+		return "", err
+	}
+	return header, err
 }

@@ -69,7 +69,7 @@ func (d *projectDeploy) locate(ctx context.Context, p *types.Project) (err error
 	if d.volumes, err = listVolumes(ctx, d.cli); err != nil || nodesErr != nil {
 		return cmp.Or(err, nodesErr)
 	}
-	d.nodes, d.facts.Volumes = nodes.Items, d.knownVolumes()
+	d.nodes, d.Volumes = nodes.Items, d.knownVolumes()
 	node, dir := d.storedPlace()
 	asked, sent := d.InPlace || d.TakeOver, d.sentData(p)
 	req := project.SurveyRequest{Project: p.Name, Paths: []string{p.WorkingDir}}
@@ -126,11 +126,11 @@ func (d *projectDeploy) chooseMode(ctx context.Context, p *types.Project, node, 
 	case node == "" && (d.here.NodeID == "" || !d.needsPlace(p)):
 		return nil
 	}
-	d.facts.Node, d.facts.Shared = d.here.NodeID, map[string]project.Network{}
+	d.Node, d.Shared = d.here.NodeID, map[string]project.Network{}
 	borrowed, err := d.cli.Client().NetworkList(ctx, client.NetworkListOptions{Filters: client.Filters{}.Add("label", convert.LabelNamespace+"="+p.Name)})
 	for _, n := range p.Networks {
 		if d.here.Networks[n.Name].Shared || slices.ContainsFunc(borrowed.Items, func(o network.Summary) bool { return o.Labels[label.EngineNetwork] == n.Name }) {
-			d.facts.Shared[n.Name] = project.Network{Shared: true, Internal: d.here.Networks[n.Name].Internal}
+			d.Shared[n.Name] = project.Network{Shared: true, Internal: d.here.Networks[n.Name].Internal}
 		}
 	}
 	return cmp.Or(err, d.checkContainers())
@@ -144,7 +144,7 @@ func (d *projectDeploy) needsPlace(p *types.Project) bool {
 		}
 	}
 	all, _ := p.WithProfiles([]string{"*"}) // it returns no error
-	_, _, err := d.translate(all)
+	_, err := d.convert(all)
 	return d.here.Ran || d.here.Taken || errors.Is(err, translate.ErrNotSent)
 }
 
@@ -187,7 +187,7 @@ func (s site) hostname(node string) string {
 
 func (d *projectDeploy) printMode() {
 	mode := "is sent: the nodes get copies of its files"
-	if d.facts.Node != "" {
+	if d.Node != "" {
 		mode = "runs in place: in " + d.written.WorkingDir + " on node " + d.here.Hostname
 	}
 	if !d.Quiet {

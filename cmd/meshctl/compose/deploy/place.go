@@ -13,7 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
-	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol/project"
@@ -23,26 +23,23 @@ import (
 
 // place ties a service to the node with its data where the scheduler would not: for paths of a node, and for volumes that belong to no single
 // replica. It returns an error if no node has all of its data.
-func (d *projectDeploy) place(ctx context.Context, spec *swarm.ServiceSpec) error {
-	rules, err := placement.RulesOf(&spec.TaskTemplate)
-	if err != nil || spec.Mode.Global != nil || spec.Mode.GlobalJob != nil || spec.Labels[label.Volume] == volumes.Anywhere {
-		return nil //nolint:nilerr // the manager reports it
+func (d *facts) place(stack *translate.Result, name string) error {
+	spec := &stack.Services[name].ServiceSpec
+	allowed, placed := d.allowedNodes(spec)
+	if !placed {
+		return nil
 	}
-	var allowed []string
-	for _, n := range d.nodes {
-		if placement.Match(rules.Constraints, &store.Node{Node: n}) {
-			allowed = append(allowed, n.ID)
-		}
+	data, fresh := d.pathsOf(name, spec, allowed) // data has the nodes with each path and volume
+	tied := len(data) > 0
+	if len(fresh) > 0 && len(allowed) > 1 && len(d.answers(allowed)) == 0 {
+		stack.Note(name, "cannot ask the nodes for %s; if one has its data already, name it in a constraint", strings.Join(fresh, ", "))
 	}
-	data := map[string][]string{} // the nodes that have each volume and path
-	tied := d.findVolumes(spec, data)
-	if len(allowed) > 1 || len(rules.Constraints) == 0 {
-		found, err := d.findPaths(ctx, spec, allowed, data)
-		if tied = tied || found; err != nil {
-			return err
-		}
+	found, err := d.findPaths(name, fresh, d.answers(allowed), data)
+	if err != nil {
+		return err
 	}
-	if slices.Contains(spec.TaskTemplate.Placement.Constraints, "node.id=="+d.facts.Node) { // the user has not chosen to keep it from its volumes
+	tied = d.findVolumes(stack.Project, spec, data) || tied || found
+	if slices.Contains(spec.TaskTemplate.Placement.Constraints, "node.id=="+d.Node) { // the user has not chosen to keep it from its volumes
 		allowed, data["its directory"] = slices.Concat(allowed, slices.Concat(slices.Collect(maps.Values(data))...)), allowed
 	}
 	nodes, err := d.withAll(data, allowed)
@@ -50,13 +47,27 @@ func (d *projectDeploy) place(ctx context.Context, spec *swarm.ServiceSpec) erro
 		return err
 	}
 	node := nodes[max(0, slices.IndexFunc(nodes, d.takesTasks))]
-	if was := cmp.Or(d.deployed[d.local(spec.Name)].Labels[label.DataNode], d.facts.Node); slices.Contains(nodes, was) {
+	if was := cmp.Or(d.deployed[name].Labels[label.DataNode], d.Node); slices.Contains(nodes, was) {
 		node = was
 	}
 	spec.Labels[label.DataNode] = node
 	spec.TaskTemplate.Placement.Constraints = append(spec.TaskTemplate.Placement.Constraints, "node.id=="+node)
-	fmt.Fprintln(d.cli.Err(), terminal.Printable("Note: "+d.local(spec.Name)+" runs only on node "+d.hostname(node)+", with its data"))
+	stack.Note(name, "runs only on node %s, with its data", d.hostname(node))
 	return nil
+}
+
+// allowedNodes returns the nodes that the constraints of a service allow. placed is false if its data does not matter for its place.
+func (s site) allowedNodes(spec *swarm.ServiceSpec) (allowed []string, placed bool) {
+	rules, err := placement.RulesOf(&spec.TaskTemplate) // the manager reports the error
+	if err != nil || spec.Mode.Global != nil || spec.Mode.GlobalJob != nil || spec.Labels[label.Volume] == volumes.Anywhere {
+		return nil, false
+	}
+	for _, n := range s.nodes {
+		if placement.Match(rules.Constraints, &store.Node{Node: n}) {
+			allowed = append(allowed, n.ID)
+		}
+	}
+	return allowed, true
 }
 
 func (s site) takesTasks(id string) bool {
@@ -80,7 +91,7 @@ func (s site) withAll(data map[string][]string, allowed []string) ([]string, err
 }
 
 // findVolumes adds the volumes of a service to data. It reports whether one needs a constraint.
-func (d *projectDeploy) findVolumes(spec *swarm.ServiceSpec, data map[string][]string) (tied bool) {
+func (d *facts) findVolumes(p *types.Project, spec *swarm.ServiceSpec, data map[string][]string) (tied bool) {
 	t := &spec.TaskTemplate
 	spreads := t.Placement.MaxReplicas > 0 || slices.ContainsFunc(spec.EndpointSpec.Ports, func(p swarm.PortConfig) bool { return p.PublishMode == swarm.PortConfigPublishModeHost })
 	for _, m := range t.ContainerSpec.Mounts {
@@ -88,7 +99,7 @@ func (d *projectDeploy) findVolumes(spec *swarm.ServiceSpec, data map[string][]s
 		if !volumes.HasAny(alone) || strings.Contains(m.Source, "{{") || m.Target == translate.Anchor || m.Target == translate.Together {
 			continue
 		}
-		followed := d.hasSingleWriter(m.Source) || len(volumes.Owned(spec.Mode, alone)) > 0
+		followed := hasSingleWriter(p, m.Source) || len(volumes.Owned(spec.Mode, alone)) > 0
 		for _, v := range d.volumes {
 			if v.Name == m.Source && !v.Remote {
 				data[v.Name] = append(data[v.Name], v.NodeID)
@@ -101,10 +112,10 @@ func (d *projectDeploy) findVolumes(spec *swarm.ServiceSpec, data map[string][]s
 }
 
 // hasSingleWriter reports whether a volume will belong to a replica, which the others then follow.
-func (d *projectDeploy) hasSingleWriter(volume string) bool {
-	for _, s := range d.translated.Services {
+func hasSingleWriter(p *types.Project, volume string) bool {
+	for _, s := range p.Services {
 		writes := func(v types.ServiceVolumeConfig) bool {
-			return !v.ReadOnly && cmp.Or(d.translated.Volumes[v.Source].Name, d.translated.Name+"_"+v.Source) == volume
+			return !v.ReadOnly && cmp.Or(p.Volumes[v.Source].Name, p.Name+"_"+v.Source) == volume
 		}
 		if s.GetScale() <= 1 && slices.ContainsFunc(s.Volumes, writes) {
 			return true
@@ -113,49 +124,76 @@ func (d *projectDeploy) hasSingleWriter(volume string) bool {
 	return false
 }
 
-// findPaths adds the absolute paths of a service to data. It reports whether one needs a constraint. Nodes are asked only about new paths,
+// pathsOf returns the absolute paths of a service that are known to be on a node, and the fresh ones. Nodes are asked only about these,
 // because a service fills its own.
-func (d *projectDeploy) findPaths(ctx context.Context, spec *swarm.ServiceSpec, allowed []string, data map[string][]string) (tied bool, _ error) {
-	old, req := d.deployed[d.local(spec.Name)], project.SurveyRequest{Project: d.written.Name}
-	was := cmp.Or(old.TaskTemplate.ContainerSpec, &swarm.ContainerSpec{})
+func (d *facts) pathsOf(name string, spec *swarm.ServiceSpec, allowed []string) (known map[string][]string, fresh []string) {
+	known = map[string][]string{}
+	if len(allowed) <= 1 && len(spec.TaskTemplate.Placement.Constraints) > 0 {
+		return known, nil
+	}
+	node, was := d.deployed[name].Labels[label.DataNode], d.deployedContainer(name)
 	settled := label.InProject(was) || slices.ContainsFunc(was.Mounts, func(m mount.Mount) bool { return m.Target == translate.Anchor })
 	for _, m := range spec.TaskTemplate.ContainerSpec.Mounts {
-		switch node := old.Labels[label.DataNode]; {
+		switch {
 		case !translate.IsData(m):
-		case !settled || !slices.ContainsFunc(was.Mounts, func(o mount.Mount) bool { return o.Source == m.Source }), node != "" && !slices.Contains(allowed, node):
-			req.Paths = append(req.Paths, m.Source)
+		case !settled || !mounts(was, m.Source), node != "" && !slices.Contains(allowed, node):
+			fresh = append(fresh, m.Source)
 		case node != "":
-			data[m.Source], tied = []string{node}, true
+			known[m.Source] = []string{node}
 		}
 	}
-	if len(req.Paths) == 0 {
-		return tied, nil
+	slices.Sort(fresh)
+	return known, slices.Compact(fresh)
+}
+
+func mounts(c *swarm.ContainerSpec, source string) bool {
+	return slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool { return m.Source == source })
+}
+
+// surveyPaths asks the nodes about the fresh paths of all services.
+func (d *projectDeploy) surveyPaths(ctx context.Context, stack stacks.Specs) (err error) {
+	req := project.SurveyRequest{Project: stack.Name}
+	for name, s := range stack.Services {
+		if allowed, placed := d.allowedNodes(&s.ServiceSpec); placed {
+			_, fresh := d.pathsOf(name, &s.ServiceSpec, allowed)
+			req.Paths = append(req.Paths, fresh...)
+		}
 	}
-	all, err := survey(ctx, d.cli, req)
-	all = slices.DeleteFunc(all, func(s project.Survey) bool { return !slices.Contains(allowed, s.NodeID) })
+	if len(req.Paths) > 0 {
+		d.paths, err = survey(ctx, d.cli, req)
+	}
+	return err
+}
+
+// answers returns what some nodes have said about paths, or nothing if one of them is too old.
+func (d *facts) answers(nodes []string) []project.Survey {
+	all := slices.DeleteFunc(slices.Clone(d.paths), func(s project.Survey) bool { return !slices.Contains(nodes, s.NodeID) })
 	if slices.ContainsFunc(all, func(s project.Survey) bool { return s.Error == project.TooOld }) {
-		all = nil
+		return nil
 	}
+	return all
+}
+
+// findPaths adds the fresh paths of a service to data. It reports whether one needs a constraint.
+func (d *facts) findPaths(name string, fresh []string, all []project.Survey, data map[string][]string) (tied bool, _ error) {
 	silent := slices.IndexFunc(all, func(s project.Survey) bool { return s.Error != "" })
-	for _, path := range slices.Compact(slices.Sorted(slices.Values(req.Paths))) {
+	for _, path := range fresh {
 		for _, s := range all {
 			if _, has := s.Inodes[path]; has {
 				data[path] = append(data[path], s.NodeID)
 			}
 		}
 		switch n := len(data[path]); {
-		case silent >= 0 && (len(all) == 1 || slices.ContainsFunc(was.Mounts, func(m mount.Mount) bool { return m.Source == path })):
+		case silent >= 0 && (len(all) == 1 || mounts(d.deployedContainer(name), path)):
 			delete(data, path) // it runs as before
 		case n == 0 && silent >= 0:
 			return false, fmt.Errorf("%s may be on node %s (%s): name its node in a constraint", path, all[silent].Hostname, all[silent].Error)
 		case n > 1 && n < len(all) && silent < 0:
 			return false, fmt.Errorf("%s has files on %d of %d nodes: name the right ones in a constraint", path, n, len(all))
-		case len(all) == 0 && len(allowed) > 1:
-			fmt.Fprintf(d.cli.Err(), "Warning: cannot ask the nodes for %s; if one has its data already, name it in a constraint\n", terminal.Printable(path))
 		default:
 			lacks := func(s project.Survey) bool { return s.Error == "" && !slices.Contains(data[path], s.NodeID) }
 			tied = tied || n == 1 || n > 1 && slices.ContainsFunc(all, lacks)
 		}
 	}
-	return tied, err
+	return tied, nil
 }

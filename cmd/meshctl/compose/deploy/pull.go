@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose"
 	"github.com/meshd/meshd/cmd/meshctl/images"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
@@ -31,7 +32,7 @@ type PullOptions struct {
 
 // Pull looks for newer images of services, which the next deploy then uses.
 func (o *Project) Pull(ctx context.Context, cli command.Cli, services []string, pull PullOptions) (failed error) {
-	d, _, err := o.begin(ctx, cli, UpOptions{Services: services, NoDeps: !pull.IncludeDeps})
+	d, err := o.load(ctx, cli, UpOptions{Services: services, NoDeps: !pull.IncludeDeps})
 	if err != nil {
 		return err
 	}
@@ -65,7 +66,7 @@ func (o *Project) Pull(ctx context.Context, cli command.Cli, services []string, 
 	if len(labels) > 0 {
 		labels[convert.LabelNamespace] = d.written.Name
 		spec := swarm.SecretSpec{Annotations: swarm.Annotations{Labels: labels}, Data: []byte("meshctl compose pull\n")}
-		_, err = object{name: d.written.Name + outdatedConfig}.put(ctx, cli.Client(), spec)
+		_, _, err = stacks.Object{Name: d.written.Name + outdatedConfig}.Put(ctx, cli.Client(), spec)
 	}
 	return errors.Join(failed, err)
 }

@@ -1,7 +1,6 @@
 package deploy
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -16,13 +15,20 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/images"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/meshd/report"
 )
+
+// rendering is a project with its specs, for commands that use only a part of them.
+type rendering struct {
+	*projectDeploy
+	stack stacks.Specs
+}
 
 // CurrentFiles returns what gives one of services the current content of the files that were sent with it, and no other change
 // of the project. It returns nil if there is nothing to send.
 func (o *Project) CurrentFiles(ctx context.Context, cli command.Cli, services []swarm.Service) (*projects.Files, error) {
-	services = slices.DeleteFunc(slices.Clone(services), func(s swarm.Service) bool { return len(filesOf(s.Spec.TaskTemplate.ContainerSpec)) == 0 })
+	services = slices.DeleteFunc(slices.Clone(services), func(s swarm.Service) bool { return len(stacks.FilesOf(s.Spec.TaskTemplate.ContainerSpec)) == 0 })
 	if len(services) == 0 {
 		return nil, nil
 	}
@@ -48,23 +54,19 @@ func (o *Project) CurrentFiles(ctx context.Context, cli command.Cli, services []
 }
 
 func (o *Project) refresher(ctx context.Context, cli command.Cli, names []string) (*projects.Files, error) {
-	d, p, err := o.begin(ctx, cli, UpOptions{Services: names, NoDeps: true})
+	d, err := o.load(ctx, cli, UpOptions{Services: names, NoDeps: true})
 	if err != nil {
 		return nil, err
 	}
 	var dir string
-	if d.facts.Node, dir = d.storedPlace(); dir != "" && !sameFile(dir, p.WorkingDir) {
+	if d.Node, dir = d.storedPlace(); dir != "" && !sameFile(dir, d.loaded.WorkingDir) {
 		fmt.Fprintf(cli.Err(), "Warning: secrets and configs keep their deployed content, because the project runs in place in %q\n", dir)
 		return nil, nil
 	}
-	stack, err := d.plan(p)
-	if err != nil {
-		return nil, err
-	}
-	defer stack.Close()
-	r, err := d.render(ctx, stack)
+	stack, err := d.convert(d.loaded)
+	r, err := &rendering{d, stack.Specs}, o.Locate(err)
 	for _, spec := range d.deployed { // a changed file replaces the tasks of all that mount it
-		if err == nil && slices.ContainsFunc(filesOf(spec.TaskTemplate.ContainerSpec), func(f mountedFile) bool { return r.objects[f.object].Name != "" }) {
+		if err == nil && slices.ContainsFunc(stacks.FilesOf(spec.TaskTemplate.ContainerSpec), func(f stacks.File) bool { return r.stack.Objects[f.Object].Name != "" }) {
 			err = CheckKept(ctx, cli, []swarm.Service{{ID: spec.Name, Spec: spec}})
 		}
 	}
@@ -72,7 +74,7 @@ func (o *Project) refresher(ctx context.Context, cli command.Cli, names []string
 		return nil, err
 	}
 	return &projects.Files{Unsent: d.unsent(), Refresh: func(ctx context.Context, spec *swarm.ServiceSpec) error {
-		if now, found := r.specs[r.local(spec.Name)]; found {
+		if now, found := r.stack.Services[r.local(spec.Name)]; found {
 			return r.refresh(ctx, cli.Client(), spec.TaskTemplate.ContainerSpec, now.TaskTemplate.ContainerSpec)
 		}
 		return nil
@@ -81,15 +83,15 @@ func (o *Project) refresher(ctx context.Context, cli command.Cli, names []string
 
 // refresh gives c the files of now at the mounts that both have.
 func (r *rendering) refresh(ctx context.Context, api client.APIClient, c, now *swarm.ContainerSpec) (err error) {
-	had, has := filesOf(c), filesOf(now)
+	had, has := stacks.FilesOf(c), stacks.FilesOf(now)
 	var roots, moved []string
 	for _, f := range has {
-		switch i := slices.IndexFunc(had, func(o mountedFile) bool { return o.target.Name == f.target.Name }); {
+		switch i := slices.IndexFunc(had, func(o stacks.File) bool { return o.Target.Name == f.Target.Name }); {
 		case i < 0:
-		case had[i].name == f.name, emptyFile.MatchString(f.name), emptyFile.MatchString(had[i].name):
-			roots = append(roots, f.target.Name)
+		case had[i].Name == f.Name, emptyFile.MatchString(f.Name), emptyFile.MatchString(had[i].Name):
+			roots = append(roots, f.Target.Name)
 		default: // the project names another source now
-			moved = append(moved, f.target.Name)
+			moved = append(moved, f.Target.Name)
 		}
 	}
 	for _, m := range now.Mounts {
@@ -98,19 +100,16 @@ func (r *rendering) refresh(ctx context.Context, api client.APIClient, c, now *s
 			roots = append(roots, m.Target)
 		}
 	}
-	files := slices.DeleteFunc(had, func(f mountedFile) bool { return below(f.target.Name, roots...) && !r.declaredWithoutFile(f.object) })
+	files := slices.DeleteFunc(had, func(f stacks.File) bool { return below(f.Target.Name, roots...) && !r.declaredWithoutFile(f.Object) })
 	for _, f := range has {
-		if below(f.target.Name, roots...) && !r.declaredWithoutFile(f.object) {
-			if f.id, err = f.put(ctx, api, r.objects[f.object]); err != nil {
+		if below(f.Target.Name, roots...) && !r.declaredWithoutFile(f.Object) {
+			if f.ID, _, err = f.Put(ctx, api, r.stack.Objects[f.Object]); err != nil {
 				return err
 			}
 			files = append(files, f)
 		}
 	}
-	slices.SortFunc(files, func(a, b mountedFile) int {
-		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.target.Name, b.target.Name))
-	}) // as a deploy does
-	setFiles(c, files)
+	stacks.SetFiles(c, files)
 	return nil
 }
 
@@ -125,14 +124,14 @@ func below(path string, roots ...string) bool {
 }
 
 // declaredWithoutFile reports whether an object is external, or has its data from the text or the environment of the project.
-func (r *rendering) declaredWithoutFile(o object) bool {
+func (r *rendering) declaredWithoutFile(o stacks.Object) bool {
 	for _, s := range r.written.Secrets {
-		if o == (object{true, s.Name}) {
+		if o == (stacks.Object{Secret: true, Name: s.Name}) {
 			return s.File == ""
 		}
 	}
 	for _, c := range r.written.Configs {
-		if o == (object{false, c.Name}) {
+		if o == (stacks.Object{Name: c.Name}) {
 			return c.File == ""
 		}
 	}

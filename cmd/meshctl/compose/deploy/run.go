@@ -18,6 +18,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/oneoff"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -50,21 +51,20 @@ func (o *Project) Run(ctx context.Context, dockerCLI command.Cli, run RunOptions
 	if err != nil {
 		return err
 	}
-	spec, req := r.specs[run.Service], run.Request
+	spec, req := r.stack.Services[run.Service], run.Request
 	if r.oldManager && len(run.Volumes) == 0 {
 		fmt.Fprintf(cli.Err(), "Warning: the manager needs a newer meshd to use the project as it is now; only the image differs from the deployed %s\n", run.Service)
-		req.Image = r.facts.Images[run.Service].Ref
+		req.Image = r.Images[run.Service].Ref
 		return oneoff.Run(ctx, dockerCLI, spec.Name, req)
 	}
 	req.Template = &spec.TaskTemplate
-	if err := cmp.Or(r.addVolumes(ctx, req.Template, run.Volumes), r.complete(ctx, &spec)); err != nil {
+	if err := r.addVolumes(ctx, req.Template, run.Volumes); err != nil {
 		return err
 	}
 	if old := r.deployed[run.Service].TaskTemplate; old.Placement != nil {
 		req.Template.Placement.Platforms = old.Placement.Platforms
 	}
-	auth, err := command.RetrieveAuthTokenFromImage(cli.ConfigFile(), req.Template.ContainerSpec.Image)
-	if req.RegistryAuth = onlyLogin(auth); err != nil {
+	if req.RegistryAuth, err = r.login(req.Template.ContainerSpec.Image); err != nil {
 		return err
 	}
 	copies, err := r.copyFiles(ctx, cli.Client(), req.Template.ContainerSpec)
@@ -74,8 +74,8 @@ func (o *Project) Run(ctx context.Context, dockerCLI command.Cli, run RunOptions
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
 	for _, c := range copies {
-		if err := c.remove(ctx, cli.Client()); err != nil {
-			fmt.Fprintf(cli.Err(), "Warning: cannot remove the temporary copy %s: %v\n", c.name, err)
+		if err := c.Remove(ctx, cli.Client()); err != nil {
+			fmt.Fprintf(cli.Err(), "Warning: cannot remove the temporary copy %s: %v\n", c.Name, err)
 		}
 	}
 	return err
@@ -83,24 +83,23 @@ func (o *Project) Run(ctx context.Context, dockerCLI command.Cli, run RunOptions
 
 // renderForRun builds and converts one service. As in Compose, it gets anonymous volumes of its own.
 func (o *Project) renderForRun(ctx context.Context, cli command.Cli, up UpOptions) (*rendering, error) {
-	d, p, err := o.begin(ctx, cli, up)
+	d, err := o.load(ctx, cli, up)
 	if err != nil {
 		return nil, err
 	}
-	stack, err := d.assemble(ctx, p)
-	if err != nil {
+	if err := d.gather(ctx); err != nil {
 		return nil, err
 	}
-	defer stack.Close()
-	r, err := d.render(ctx, stack)
+	stack, err := d.translate()
 	if err != nil {
-		return nil, err
+		return nil, o.Locate(err)
 	}
-	mounts := r.specs[up.Services[0]].TaskTemplate.ContainerSpec.Mounts
+	r := &rendering{d, stack.Specs}
+	mounts := r.stack.Services[up.Services[0]].TaskTemplate.ContainerSpec.Mounts
 	for i, m := range mounts {
-		if m.Source == d.facts.KeptVolume(d.written, d.written.Services[up.Services[0]], m.Target) {
+		if m.Source == d.KeptVolume(d.written, d.written.Services[up.Services[0]], m.Target) {
 			mounts[i] = mount.Mount{Type: mount.TypeVolume, Target: m.Target}
-		} else if slices.Contains(d.missing, m.Source) {
+		} else if slices.Contains(stack.Missing, m.Source) {
 			err = cmp.Or(err, os.MkdirAll(m.Source, 0o755))
 		}
 	}
@@ -108,22 +107,22 @@ func (o *Project) renderForRun(ctx context.Context, cli command.Cli, up UpOption
 }
 
 // copyFiles completes the references to secrets and configs. It stores data that may be new in temporary copies, and returns these.
-func (r *rendering) copyFiles(ctx context.Context, api client.APIClient, c *swarm.ContainerSpec) (copies []object, _ error) {
-	files := filesOf(c)
+func (r *rendering) copyFiles(ctx context.Context, api client.APIClient, c *swarm.ContainerSpec) (copies []stacks.Object, _ error) {
+	files := stacks.FilesOf(c)
 	for i := range files {
 		f := &files[i]
-		spec := r.objects[f.object]
-		old, err := f.inspect(ctx, api)
-		if f.id = old.ID; len(spec.Data) > 0 && !bytes.Equal(spec.Data, old.Spec.Data) { // the API never returns that of a secret
-			f.name = r.written.Name + "_run-" + strings.ToLower(rand.Text()[:8])
-			if f.id, err = f.put(ctx, api, spec); err == nil {
-				copies = append(copies, f.object)
+		spec := r.stack.Objects[f.Object]
+		old, err := f.Inspect(ctx, api)
+		if f.ID = old.ID; len(spec.Data) > 0 && !bytes.Equal(spec.Data, old.Spec.Data) { // the API never returns that of a secret
+			f.Name = r.written.Name + "_run-" + strings.ToLower(rand.Text()[:8])
+			if f.ID, _, err = f.Put(ctx, api, spec); err == nil {
+				copies = append(copies, f.Object)
 			}
 		}
 		if err != nil {
 			return copies, err
 		}
 	}
-	setFiles(c, files)
+	stacks.SetFiles(c, files)
 	return copies, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
@@ -39,7 +40,7 @@ func (r *rendering) addVolumes(ctx context.Context, t *swarm.TaskSpec, volumes [
 		if err != nil {
 			return fmt.Errorf("--volume %s: %w", text, err)
 		}
-		setFiles(c, slices.DeleteFunc(filesOf(c), func(f mountedFile) bool { return below(f.target.Name, m.Target) }))
+		stacks.SetFiles(c, slices.DeleteFunc(stacks.FilesOf(c), func(f stacks.File) bool { return below(f.Target.Name, m.Target) }))
 		c.Mounts = append(slices.DeleteFunc(c.Mounts, func(o mount.Mount) bool { return o.Target == m.Target }), m)
 	}
 	if len(paths) == 0 {

@@ -44,11 +44,11 @@ func (d *projectDeploy) checkContainers() error {
 }
 
 // takingOver calls deploy while the node of a project in place keeps Compose away. If a first deploy fails, Compose gets the project back.
-func (d *projectDeploy) takingOver(ctx context.Context, deploy func() error) error {
-	if d.facts.Node == "" {
+func (d *projectDeploy) takingOver(ctx context.Context, stack translate.Result, deploy func() error) error {
+	if d.Node == "" {
 		return deploy()
 	}
-	move, err := d.planMove()
+	move, err := d.planMove(stack)
 	switch {
 	case err != nil:
 		return err
@@ -114,9 +114,9 @@ func undo(ctx context.Context, stack projects.Stack, node string, running bool) 
 }
 
 // planMove returns the request that takes the project from Compose.
-func (d *projectDeploy) planMove() (project.Move, error) {
+func (d *projectDeploy) planMove(stack translate.Result) (project.Move, error) {
 	p := d.written
-	move := project.Move{Project: p.Name, Node: d.facts.Node, Stop: d.TakeOver, Shared: slices.Collect(maps.Keys(d.facts.Shared)), Missing: d.missing, Rename: map[string]string{}}
+	move := project.Move{Project: p.Name, Node: d.Node, Stop: d.TakeOver, Shared: slices.Collect(maps.Keys(d.Shared)), Missing: stack.Missing, Rename: map[string]string{}}
 	for name, n := range d.here.Networks {
 		if n.Shared {
 			move.Shared = append(move.Shared, name)
@@ -126,14 +126,14 @@ func (d *projectDeploy) planMove() (project.Move, error) {
 		for slot := 1; slot <= max(1, s.GetScale()); slot++ {
 			c := project.Container{Name: cmp.Or(s.ContainerName, fmt.Sprintf("%s-%s-%d", p.Name, name, slot)), Service: name, Slot: slot, Tag: d.composeImage(s)}
 			if _, chosen := p.Services[name]; chosen {
-				c.Image, c.Mounts = d.facts.Images[name].Ref, d.mountsOf(c)
+				c.Image, c.Mounts = d.Images[name].Ref, mountsOf(stack.Project, c)
 				maps.DeleteFunc(c.Mounts, func(target, source string) bool { return source != d.keptVolume(c, target) })
 			}
 			move.Containers = append(move.Containers, c)
 		}
 	}
 	for _, c := range d.here.Containers {
-		if err := d.matchMounts(c, move.Rename); err != nil {
+		if err := d.matchMounts(c, mountsOf(stack.Project, c), move.Rename); err != nil {
 			return move, err
 		}
 	}
@@ -142,8 +142,7 @@ func (d *projectDeploy) planMove() (project.Move, error) {
 
 // matchMounts adds the anonymous volumes of a container to rename. It returns an error if the container runs with data that its service
 // would not get, as with other files or variables.
-func (d *projectDeploy) matchMounts(c project.Container, rename map[string]string) error {
-	next := d.mountsOf(c)
+func (d *projectDeploy) matchMounts(c project.Container, next, rename map[string]string) error {
 	for target, source := range c.Mounts {
 		named := slices.ContainsFunc(slices.Collect(maps.Values(d.written.Volumes)), func(v types.VolumeConfig) bool { return v.Name == next[target] })
 		switch {
@@ -157,14 +156,14 @@ func (d *projectDeploy) matchMounts(c project.Container, rename map[string]strin
 			rename[source] = cmp.Or(rename[source], d.keptVolume(c, target))
 		}
 	}
-	return d.checkNames(d.facts.Node, c.Mounts)
+	return d.checkNames(d.Node, c.Mounts)
 }
 
 // mountsOf returns the sources of the mounts that the task for a container gets, by target.
-func (d *projectDeploy) mountsOf(c project.Container) map[string]string {
+func mountsOf(p *types.Project, c project.Container) map[string]string {
 	sources := map[string]string{}
-	for _, v := range d.translated.Services[c.Service].Volumes {
-		sources[path.Clean(v.Target)] = strings.Replace(cmp.Or(d.translated.Volumes[v.Source].Name, v.Source), translate.Slot, strconv.Itoa(c.Slot), 1)
+	for _, v := range p.Services[c.Service].Volumes {
+		sources[path.Clean(v.Target)] = strings.Replace(cmp.Or(p.Volumes[v.Source].Name, v.Source), translate.Slot, strconv.Itoa(c.Slot), 1)
 	}
 	return sources
 }
@@ -172,5 +171,5 @@ func (d *projectDeploy) mountsOf(c project.Container) map[string]string {
 func (d *projectDeploy) keptVolume(c project.Container, target string) string {
 	s := d.written.AllServices()[c.Service]
 	s.Name = c.Service // it may have left the project
-	return strings.Replace(d.facts.KeptVolume(d.written, s, target), translate.Slot, strconv.Itoa(c.Slot), 1)
+	return strings.Replace(d.KeptVolume(d.written, s, target), translate.Slot, strconv.Itoa(c.Slot), 1)
 }

@@ -2,33 +2,29 @@
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// Up finds the project's mode (mode.go), builds and describes its images (assemble.go, images.go), keeps the data of running tasks
-// (adopt.go) and of Docker Compose's containers (takeover.go), and ties services to their data (place.go). handback.go is the way back.
+// Up has four steps. It loads the project, gathers facts (facts.go, with mode.go and images.go), translates both to specs (specs.go, with
+// place.go), and applies these (apply.go). The last step keeps the data of running tasks (adopt.go) and of Docker Compose's containers
+// (takeover.go). handback.go is the way back.
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	composepaths "github.com/compose-spec/compose-go/v2/paths"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/compose-spec/compose-go/v2/utils"
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/compose/convert"
-	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
-	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose"
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
-	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
-	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -51,64 +47,46 @@ type UpOptions struct {
 	Build, NoBuild, NoDeps, ForceRecreate, RemoveOrphans, DryRun, Quiet bool
 	// InPlace runs the project in its directory. TakeOver also stops the containers that Docker Compose runs there.
 	InPlace, TakeOver bool
+	// beside keeps the data of the files that other replicas have, because new data would replace these.
+	beside bool
 }
 
 // projectDeploy is one call of Up.
 type projectDeploy struct {
-	UpOptions
-	// written is the project before its translation, in which only the services to deploy are enabled.
-	written *types.Project
-	// deployed has the services of the stack, by their names in the project.
-	deployed map[string]swarm.ServiceSpec
-	// stopped lists those of them that have ended and are not restarted. As in Compose, Up starts them again.
-	stopped []string
-
+	facts
 	cli   command.Cli
 	files *compose.Options
-	site
-	facts translate.Facts
-	// translated is the project with all active services after the last translation, and missing has the directories that it lacks.
-	translated *types.Project
-	missing    []string
-	// inherited has the images that Compose has run, by service.
-	inherited map[string]string
-	// built has the images that were last built, by service.
-	built map[string]string
-	// undescribed lists the services whose images the manager cannot read, and oldManager is set if it can read none.
-	undescribed []string
-	oldManager  bool
 }
 
 // Up builds the missing images of the project, deploys it as a stack, and waits for the result.
-func (o *Project) Up(ctx context.Context, dockerCLI command.Cli, up UpOptions) error {
+func (o *Project) Up(ctx context.Context, cli command.Cli, up UpOptions) error {
+	d, err := o.load(ctx, cli, up)
+	if err != nil || len(d.written.Services) == 0 {
+		return err
+	}
+	if err := d.gather(ctx); err != nil {
+		return err
+	}
+	stack, err := d.translate()
+	if err != nil {
+		return o.Locate(err)
+	}
+	if err := d.apply(ctx, stack); err != nil || d.DryRun || !d.revealsVolumes(ctx) {
+		return err
+	}
+	up.Build, up.ForceRecreate, up.Pull = false, false, types.PullPolicyMissing
+	return o.Up(ctx, cli, up)
+}
+
+// load reads the project and its stack, and chooses the services to deploy.
+func (o *Project) load(ctx context.Context, cli command.Cli, up UpOptions) (*projectDeploy, error) {
 	p, err := o.Load(ctx, up.Services...)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	d := &projectDeploy{files: &o.Options, UpOptions: up, cli: dockerCLI}
-	d.RemoveOrphans = d.RemoveOrphans || len(d.Idle) == 0 && utils.StringToBool(p.Environment["COMPOSE_REMOVE_ORPHANS"])
-	if err := d.choose(ctx, dockerCLI.Client(), p); err != nil || len(d.written.Services) == 0 {
-		return err
-	}
-	stack, err := d.assemble(ctx, p)
-	if err != nil {
-		return err
-	}
-	defer stack.Close()
-	d.printMode()
-	stack.PrintNotes(dockerCLI.Err())
-	if names := d.orphans(); len(names) > 0 && !d.RemoveOrphans && !utils.StringToBool(p.Environment["COMPOSE_IGNORE_ORPHANS"]) {
-		fmt.Fprintf(dockerCLI.Err(), "Warning: these services are not in the project, and stay until you add --remove-orphans: %s\n", terminal.Printable(strings.Join(names, ", ")))
-	}
-	if err := d.adoptAll(ctx); err != nil {
-		return err
-	}
-	err = d.takingOver(ctx, func() error { return d.run(ctx, dockerCLI, stack) })
-	if err == nil && !d.DryRun && d.revealsVolumes(ctx) {
-		up.Build, up.ForceRecreate, up.Pull = false, false, types.PullPolicyMissing
-		return o.Up(ctx, dockerCLI, up)
-	}
-	return err
+	up.RemoveOrphans = up.RemoveOrphans || len(up.Idle) == 0 && utils.StringToBool(p.Environment["COMPOSE_REMOVE_ORPHANS"])
+	d := &projectDeploy{facts: facts{UpOptions: up, loaded: p, Facts: translate.Facts{Disk: o.Disk()}}, cli: cli, files: &o.Options}
+	return d, cmp.Or(o.CheckLoaded(p), d.choose(ctx, cli.Client(), p))
 }
 
 // choose reads the stack, and selects the services to deploy.
@@ -159,75 +137,8 @@ func hasStopped(ctx context.Context, api client.APIClient, s swarm.Service) (boo
 	return len(replicas) > 0 && !slices.ContainsFunc(replicas, live), err
 }
 
-// run passes the stack through "stack deploy".
-func (d *projectDeploy) run(ctx context.Context, dockerCLI command.Cli, stack *compose.Stack) error {
-	api := &projectClient{APIClient: dockerCLI.Client(), deploy: d}
-	waiting := &dockercmd.CLI{Cli: &dockercmd.CLI{Cli: dockerCLI, API: api}}
-	cmd := stack.Apply(waiting, d.unsent())
-	apply := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		err := apply(cmd, args)
-		if err == nil || d.DryRun {
-			api.printInterruptions(dockerCLI.Err())
-		}
-		return err
-	}
-	dockercmd.AwaitResult(waiting, cmd)
-	cmd.Flags().Bool("dry-run", d.DryRun, "")
-	cmd.SetContext(ctx)
-	if err := cmd.ParseFlags([]string{
-		"--detach=false", "--with-registry-auth", "--resolve-image=changed",
-		fmt.Sprint("--prune=", d.RemoveOrphans), fmt.Sprint("--quiet=", d.Quiet), fmt.Sprint("--timeout=", d.Timeout),
-	}); err != nil {
-		return err
-	}
-	return cmd.RunE(cmd, []string{d.written.Name})
-}
-
-// orphans returns the services of the stack that the project does not have in any profile.
-func (d *projectDeploy) orphans() (names []string) {
-	all := d.written.AllServices()
-	for name, spec := range d.deployed {
-		if _, found := all[name]; !found {
-			names = append(names, spec.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// unsent returns the services that the deploy leaves out, and that may share their data with the others. A service that runs with a mount
-// that the project has taken from it is not among them.
-func (d *projectDeploy) unsent() (names []string) {
-	for name, s := range d.written.DisabledServices {
-		lost := func(m mount.Mount) bool {
-			return !m.ReadOnly && m.Source != "" && !strings.HasPrefix(m.Target, "/dev/.mesh-") && !d.writes(s, m)
-		}
-		if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil && len(c.Mounts) > 0 && !slices.ContainsFunc(c.Mounts, lost) {
-			names = append(names, d.deployed[name].Name)
-		}
-	}
-	return names
-}
-
-// writes reports whether the project gives a service a writable mount that it was deployed with.
-func (d *projectDeploy) writes(s types.ServiceConfig, m mount.Mount) bool {
-	source := m.Source
-	if o := m.VolumeOptions; source == d.facts.KeptVolume(d.written, s, m.Target) {
-		return true
-	} else if o != nil && o.Labels[label.Directory] != "" {
-		if source = composepaths.ExpandUser(o.Labels[label.Directory]); !filepath.IsAbs(source) {
-			source = filepath.Join(d.written.WorkingDir, source)
-		}
-	}
-	return len(s.VolumesFrom) > 0 || slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool {
-		anonymous := v.Source == "" && v.Target == m.Target
-		return !v.ReadOnly && (anonymous || filepath.Clean(v.Source) == filepath.Clean(source) || d.written.Volumes[v.Source].Name == m.Source)
-	})
-}
-
 // local returns the name that a service has in the project.
-func (d *projectDeploy) local(name string) string {
+func (d *facts) local(name string) string {
 	return strings.TrimPrefix(name, d.written.Name+"_")
 }
 

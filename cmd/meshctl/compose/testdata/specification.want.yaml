@@ -88,10 +88,12 @@ volumes:
   data: {}
 secrets:
   password:
-    environment: "KEY"
+    environment: KEY
 configs:
   conf:
-    content: "hello latest\n$$z\n"
+    content: |
+      hello latest
+      $$z
 x-common:
   logging:
     driver: json-file

@@ -3,7 +3,6 @@ package translate
 import (
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -60,7 +59,7 @@ func (s *service) send(c parcel) {
 // sendPart adds what is at a relative path in a parcel.
 func (s *service) sendPart(c parcel, part string) error {
 	source, target, shown := filepath.Join(c.source, part), path.Join(c.target, part), path.Join(s.p.shown(c.source), part)
-	info, err := os.Stat(source)
+	info, err := s.p.disk.Stat(source)
 	switch s.files++; {
 	case err != nil:
 		return err
@@ -71,7 +70,7 @@ func (s *service) sendPart(c parcel, part string) error {
 	case !info.IsDir():
 		return fmt.Errorf("%s is a socket, a pipe or a device, and cannot travel: mount an absolute path of the node", shown)
 	}
-	entries, err := os.ReadDir(source)
+	entries, err := s.p.disk.ReadDir(source)
 	if err != nil {
 		return err
 	}
@@ -86,7 +85,7 @@ func (s *service) sendPart(c parcel, part string) error {
 	for _, e := range entries {
 		switch next := path.Join(part, e.Name()); {
 		case s.mounted(path.Join(c.target, next)):
-		case e.Type() == fs.ModeSymlink && !leadsInto(c.source, filepath.Join(c.source, next)):
+		case e.Type() == fs.ModeSymlink && !s.p.disk.leadsInto(c.source, filepath.Join(c.source, next)):
 			s.note(c.key, "the link %s/%s is left out: only links to other parts of the directory travel, as copies", shown, e.Name())
 		default:
 			if err := s.sendPart(c, next); err != nil {
@@ -99,10 +98,10 @@ func (s *service) sendPart(c parcel, part string) error {
 
 // leadsInto reports whether a link leads to something in a directory, other than its own parents. A container could not follow it to
 // other files of this machine.
-func leadsInto(dir, link string) bool {
-	dir, _ = filepath.EvalSymlinks(dir)                    // it was just read
-	parent, _ := filepath.EvalSymlinks(filepath.Dir(link)) // likewise
-	end, err := filepath.EvalSymlinks(link)
+func (d Disk) leadsInto(dir, link string) bool {
+	dir, _ = d.EvalSymlinks(dir)                    // it was just read
+	parent, _ := d.EvalSymlinks(filepath.Dir(link)) // likewise
+	end, err := d.EvalSymlinks(link)
 	_, inside := below(dir, end)
 	_, loops := below(end, parent)
 	return err == nil && inside && !loops
@@ -112,7 +111,7 @@ func (s *service) sendFile(c parcel, shown string, info fs.FileInfo) error {
 	if info.Size() > limits.Config {
 		return fmt.Errorf("%s is larger than the %d KiB that can travel in one file: %s", shown, limits.Config>>10, tooMuch)
 	}
-	data, err := os.ReadFile(c.source)
+	data, err := s.p.disk.ReadFile(c.source)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -65,8 +64,8 @@ func hasPath(s types.ServiceConfig) bool {
 // inPlace translates the mount of a path of this machine, which is the node of the project.
 func (s *service) inPlace(key string, v types.ServiceVolumeConfig) {
 	source := filepath.Clean(v.Source)
-	switch info, err := os.Stat(source); {
-	case errors.Is(err, fs.ErrNotExist) && (mustExist(v) || !isEmpty(source)):
+	switch info, err := s.p.disk.Stat(source); {
+	case errors.Is(err, fs.ErrNotExist) && (s.p.disk.mustExist(v) || !s.p.disk.isEmpty(source)):
 		s.refuse(key, "%s does not exist: create the file or the directory", s.p.shown(source))
 	case errors.Is(err, fs.ErrNotExist):
 		s.p.missing = append(s.p.missing, source)
@@ -77,8 +76,8 @@ func (s *service) inPlace(key string, v types.ServiceVolumeConfig) {
 		return
 	}
 	family := inPlacePrefix + s.p.nameFor(s.p.shown(source)) + "-"
-	name := fmt.Sprintf("%s%.4x", family, sha256.Sum256([]byte(resolve(source))))
-	if !v.ReadOnly && !slices.Contains(s.p.known.Volumes[s.p.Name+"_"+name], s.p.known.Node) && isEmpty(source) {
+	name := fmt.Sprintf("%s%.4x", family, sha256.Sum256([]byte(s.p.disk.resolve(source))))
+	if !v.ReadOnly && !slices.Contains(s.p.known.Volumes[s.p.Name+"_"+name], s.p.known.Node) && s.p.disk.isEmpty(source) {
 		for other, nodes := range s.p.known.Volumes {
 			if strings.HasPrefix(other, s.p.Name+"_"+family) && len(nodes) > 0 {
 				s.refuse(key, "%s is empty here, and the project has used another directory for it: bring its data here, or give that up with `meshctl volume rm %s`", s.p.shown(source), other)
@@ -87,18 +86,18 @@ func (s *service) inPlace(key string, v types.ServiceVolumeConfig) {
 	}
 	if target := "/dev/.mesh-" + name; !v.ReadOnly && !s.mounted(target) {
 		add(&s.p.Volumes, name, types.VolumeConfig{
-			Labels: types.Labels{label.Directory: s.p.shown(source)}, Driver: "local", DriverOpts: types.Options{"type": "none", "o": "bind", "device": resolve(source)},
+			Labels: types.Labels{label.Directory: s.p.shown(source)}, Driver: "local", DriverOpts: types.Options{"type": "none", "o": "bind", "device": s.p.disk.resolve(source)},
 		})
 		s.Volumes = append(s.Volumes, types.ServiceVolumeConfig{Type: types.VolumeTypeVolume, Source: name, Target: target, Volume: &types.ServiceVolumeVolume{NoCopy: true}})
 	}
 }
 
 // resolve follows the links in a path, whose end need not exist.
-func resolve(file string) string {
-	if target, err := filepath.EvalSymlinks(file); err == nil || filepath.Dir(file) == file {
+func (d Disk) resolve(file string) string {
+	if target, err := d.EvalSymlinks(file); err == nil || filepath.Dir(file) == file {
 		return target
 	}
-	return filepath.Join(resolve(filepath.Dir(file)), filepath.Base(file))
+	return filepath.Join(d.resolve(filepath.Dir(file)), filepath.Base(file))
 }
 
 // borrow lets a network stand for the one that the node's engine has, so that containers of Compose stay on it.

@@ -1,7 +1,6 @@
 package translate
 
 import (
-	"cmp"
 	"path"
 	"regexp"
 	"slices"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/mount"
-	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
 )
@@ -54,17 +52,9 @@ func (s *service) nodePath(key string, v types.ServiceVolumeConfig) {
 	if !v.ReadOnly && s.Deploy.Labels[label.Backup] != "" {
 		s.note(key, "%s is in no backup, because it is not a volume", v.Source)
 	}
-	if v.Bind == nil || !bool(v.Bind.CreateHostPath) || fileName.MatchString(v.Source) {
-		return
+	if v.Bind != nil && bool(v.Bind.CreateHostPath) && !fileName.MatchString(v.Source) {
+		s.created = append(s.created, v.Target)
 	}
-	s.changes = append(s.changes, func(c *swarm.ContainerSpec) {
-		for i, m := range c.Mounts {
-			if m.Target == v.Target {
-				c.Mounts[i].BindOptions = cmp.Or(m.BindOptions, &mount.BindOptions{})
-				c.Mounts[i].BindOptions.CreateMountpoint = true
-			}
-		}
-	})
 }
 
 // Anchor is the target of an empty volume that does not move. It keeps the services that have data in paths of a node on that node,

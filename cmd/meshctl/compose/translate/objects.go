@@ -3,14 +3,11 @@ package translate
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"path"
 	"runtime"
-	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
-	"github.com/moby/moby/api/types/swarm"
 )
 
 // fileObjects treats the project's own secrets and configs like the bind mounts that they are in Compose.
@@ -33,7 +30,7 @@ func (s *service) fileObjects() {
 
 // keepObject reports whether a secret or a config can stay one. Otherwise it sends its files. c.target is the default directory.
 func (s *service) keepObject(c parcel, ref *types.FileReferenceConfig) bool {
-	switch info, err := os.Stat(c.source); {
+	switch info, err := s.p.disk.Stat(c.source); {
 	case err != nil: // it has no file, or the deploy reports the error
 	case info.IsDir() || info.Mode().IsRegular() && info.Size() == 0:
 		if c.target = path.Join(c.target, cmp.Or(ref.Target, ref.Source)); strings.HasPrefix(ref.Target, "/") {
@@ -45,14 +42,4 @@ func (s *service) keepObject(c parcel, ref *types.FileReferenceConfig) bool {
 		s.setAccess(ref, info, runtime.GOOS)
 	}
 	return true
-}
-
-// sortFiles orders the targets of each secret and config. Docker's command leaves them in random order, which would replace the tasks.
-func sortFiles(c *swarm.ContainerSpec) {
-	slices.SortFunc(c.Secrets, func(a, b *swarm.SecretReference) int {
-		return cmp.Or(cmp.Compare(a.SecretName, b.SecretName), cmp.Compare(a.File.Name, b.File.Name))
-	})
-	slices.SortFunc(c.Configs, func(a, b *swarm.ConfigReference) int {
-		return cmp.Or(cmp.Compare(a.ConfigName, b.ConfigName), cmp.Compare(a.File.Name, b.File.Name))
-	})
 }

@@ -117,9 +117,6 @@ func (s *service) security() {
 		return true
 	})
 	if context != (swarm.SELinuxContext{}) {
-		s.changes = append(s.changes, func(c *swarm.ContainerSpec) {
-			c.Privileges = cmp.Or(c.Privileges, &swarm.Privileges{})
-			c.Privileges.SELinuxContext = &context
-		})
+		s.selinux = &context
 	}
 }

@@ -1,4 +1,5 @@
-// Package translate rewrites a Compose project into a stack with the same effect. It reports each key that has another effect or none.
+// Package translate turns a Compose project into the specs of a stack with the same effect. It reports each key that has another effect
+// or none. It is pure: the result depends only on the project and on Facts.
 //
 // This package is internal to meshd. Other modules should not import it.
 package translate
@@ -6,6 +7,7 @@ package translate
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 
@@ -22,17 +24,17 @@ type Note struct {
 	Text string
 }
 
-// Result contains what does not fit into the project.
-type Result struct {
-	Notes []Note
-	// Missing lists the directories that have to be created for a project in place.
-	Missing []string
-	// Specs complete the specs of the services, after all other conversions.
-	Specs map[string]func(*swarm.ServiceSpec)
+// Disk reads the files of the machine that has the project. Its functions are like those of the standard library.
+type Disk struct {
+	Stat, Lstat  func(string) (fs.FileInfo, error)
+	ReadDir      func(string) ([]fs.DirEntry, error)
+	ReadFile     func(string) ([]byte, error)
+	EvalSymlinks func(string) (string, error)
 }
 
-// Facts are what a translation needs beside the project and its directory.
+// Facts are what a translation needs beside the project.
 type Facts struct {
+	Disk Disk
 	// Node is the ID of the node on which the project runs in place, or "" if its files are sent.
 	Node string
 	// Shared has the networks of that node's engine that stay there, by name.
@@ -52,6 +54,7 @@ var ErrNotSent = errors.New(`on a node that has this directory, "meshctl compose
 type project struct {
 	*types.Project
 	known Facts
+	disk  Disk
 	notes []Note
 	errs  []error
 	// directories has the names of the volumes that stand for directories of this machine, by absolute path.
@@ -70,17 +73,17 @@ type project struct {
 type service struct {
 	types.ServiceConfig
 	p       *project
-	changes []func(*swarm.ContainerSpec)
+	selinux *swarm.SELinuxContext
+	// created lists the targets of the bind mounts whose sources the node creates.
+	created []string
 	// files and bytes count what travels with the service.
 	files, bytes int
 	// programs is set if one of these files can be executed.
 	programs bool
 }
 
-// Project rewrites a project in place. Its paths must be absolute, and its environment resolved. The error joins all reasons to refuse
-// the project, each of which begins with the path of a key.
-func Project(loaded *types.Project, known Facts) (Result, error) {
-	p := &project{Project: loaded, known: known}
+// rewrite replaces the keys that a stack lacks, and returns the services by name.
+func (p *project) rewrite() (map[string]*service, error) {
 	p.trimHooks()
 	p.judgeKeys()
 	p.each((*service).restart)
@@ -92,7 +95,7 @@ func Project(loaded *types.Project, known Facts) (Result, error) {
 	p.networkModes()
 	p.aliases()
 	p.networks()
-	specs := map[string]func(*swarm.ServiceSpec){}
+	services := map[string]*service{}
 	p.each(func(s *service) {
 		s.fileObjects()
 		s.stayInPlace()
@@ -106,18 +109,12 @@ func Project(loaded *types.Project, known Facts) (Result, error) {
 		s.resources()
 		s.security()
 		s.traefik()
-		specs[s.Name] = func(spec *swarm.ServiceSpec) {
-			sortFiles(spec.TaskTemplate.ContainerSpec)
-			for _, change := range s.changes {
-				change(spec.TaskTemplate.ContainerSpec)
-			}
-			s.trustHealth(spec)
-		}
+		services[s.Name] = s
 	})
 	if p.unsendable {
 		p.errs = append(p.errs, ErrNotSent)
 	}
-	return Result{Notes: p.notes, Specs: specs, Missing: p.missing}, errors.Join(p.errs...)
+	return services, errors.Join(p.errs...)
 }
 
 // each lets a function change the services, in the order of their names.

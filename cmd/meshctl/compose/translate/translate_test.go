@@ -46,11 +46,12 @@ func translated(t *testing.T, dir, text string, known Facts) string {
 		t.Fatalf("%s: %v", text, err)
 	}
 	sources.Attach(p)
-	result, err := Project(p, known)
+	known.Disk = Disk{os.Stat, os.Lstat, os.ReadDir, os.ReadFile, filepath.EvalSymlinks}
+	result, err := Project(p, nil, known)
 	if err != nil {
 		return "refused " + err.Error()
 	}
-	out, _ := json.Marshal(*p)
+	out, _ := json.Marshal(*result.Project)
 	return fmt.Sprint(result.Notes) + strings.NewReplacer(`"`, "", `\`, "").Replace(string(out))
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -36,14 +35,14 @@ func (p *project) nameFor(shown string) string {
 }
 
 // isEmpty reports whether a path is missing, or a directory without files of its own.
-func isEmpty(dir string) bool {
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		_, err := os.Lstat(dir) // a broken link may lead to a disk that is not mounted
+func (d Disk) isEmpty(dir string) bool {
+	if info, err := d.Stat(dir); err != nil || !info.IsDir() {
+		_, err := d.Lstat(dir) // a broken link may lead to a disk that is not mounted
 		return errors.Is(err, fs.ErrNotExist)
 	}
-	entries, err := os.ReadDir(dir)
+	entries, err := d.ReadDir(dir)
 	return err == nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		return !slices.Contains(placeholders, e.Name()) && (!e.IsDir() || !isEmpty(filepath.Join(dir, e.Name())))
+		return !slices.Contains(placeholders, e.Name()) && (!e.IsDir() || !d.isEmpty(filepath.Join(dir, e.Name())))
 	})
 }
 
@@ -51,7 +50,7 @@ func isEmpty(dir string) bool {
 func (p *project) findDirectories() {
 	for _, s := range p.written {
 		for _, v := range s.Volumes {
-			if p.known.Node == "" && p.isLocal(v) && isEmpty(v.Source) && !mustExist(v) {
+			if p.known.Node == "" && p.isLocal(v) && p.disk.isEmpty(v.Source) && !p.disk.mustExist(v) {
 				add(&p.directories, filepath.Clean(v.Source), p.nameFor(p.shown(v.Source)))
 				if !v.ReadOnly {
 					p.writable = append(p.writable, filepath.Clean(v.Source))
@@ -62,8 +61,8 @@ func (p *project) findDirectories() {
 }
 
 // mustExist reports whether the source of a mount is missing, and a new directory cannot be what the project means.
-func mustExist(v types.ServiceVolumeConfig) bool {
-	_, err := os.Stat(v.Source)
+func (d Disk) mustExist(v types.ServiceVolumeConfig) bool {
+	_, err := d.Stat(v.Source)
 	return err != nil && (v.Bind != nil && !bool(v.Bind.CreateHostPath) || fileName.MatchString(filepath.ToSlash(v.Source)) || fileName.MatchString(v.Target))
 }
 
@@ -83,7 +82,7 @@ func (s *service) mounts() {
 		if key, v := fmt.Sprint("volumes.", i), written[i]; s.p.known.Node == "" && s.p.isLocal(v) {
 			before := len(s.p.errs)
 			s.localPath(key, v)
-			s.p.unsendable = s.p.unsendable || len(s.p.errs) > before && !(mustExist(v) && isEmpty(v.Source))
+			s.p.unsendable = s.p.unsendable || len(s.p.errs) > before && !(s.p.disk.mustExist(v) && s.p.disk.isEmpty(v.Source))
 		} else if v.Type == types.VolumeTypeBind {
 			s.nodePath(key, v)
 		}
@@ -97,7 +96,7 @@ func (s *service) localPath(key string, v types.ServiceVolumeConfig) {
 			s.directoryVolume(key, dir, path.Join(v.Target, rest), v.ReadOnly)
 		}
 	}
-	switch info, err := os.Stat(source); {
+	switch info, err := s.p.disk.Stat(source); {
 	case s.p.directories[source] != "":
 	case errors.Is(err, fs.ErrNotExist):
 		s.refuse(key, "%s does not exist: create the file, or an empty directory to get a volume", shown)

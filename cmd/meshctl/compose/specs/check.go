@@ -1,6 +1,8 @@
-package compose
+package specs
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -10,64 +12,13 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/docker/cli/cli/compose/convert"
-	dockerloader "github.com/docker/cli/cli/compose/loader"
-	"github.com/docker/cli/cli/compose/schema"
+	"github.com/distribution/reference"
 	dockertypes "github.com/docker/cli/cli/compose/types"
-
-	"github.com/meshd/meshd/cmd/meshctl/input"
+	"github.com/docker/cli/opts"
+	"github.com/moby/moby/api/types/container"
 )
 
-// reload loads the text of a stack as Docker's command will.
-func (s *composeSource) reload(text []byte) (*dockertypes.Config, error) {
-	config, err := dockerloader.ParseYAML(text)
-	if err != nil {
-		return nil, err
-	}
-	return dockerloader.Load(dockertypes.ConfigDetails{
-		Version: schema.Version(config), WorkingDir: s.dir, Environment: environ(),
-		ConfigFiles: []dockertypes.ConfigFile{{Config: config}},
-	}, func(o *dockerloader.Options) { o.SkipInterpolation = s.raw })
-}
-
-// check finds errors that would otherwise only appear after a part of the stack has been created,
-// and settings that Docker's command silently drops.
-func (s *composeSource) check(text []byte) error {
-	stack, err := s.reload(text)
-	if err != nil {
-		return err
-	}
-	if err := checkNames(stack); err != nil {
-		return err
-	}
-	for _, service := range stack.Services {
-		if err := checkService(convert.NewNamespace(s.stack), service, stack); err != nil {
-			return fmt.Errorf("services.%s%w", service.Name, err)
-		}
-	}
-	for name, network := range stack.Networks {
-		for _, pool := range network.Ipam.Config {
-			if _, err := netip.ParsePrefix(pool.Subnet); pool.Subnet != "" && err != nil {
-				return fmt.Errorf("networks.%s.ipam.config: %w", name, err)
-			}
-		}
-	}
-	for name, secret := range stack.Secrets {
-		if err := checkObject(dockertypes.FileObjectConfig(secret)); err != nil {
-			return fmt.Errorf("secrets.%s.file: %w", name, err)
-		}
-	}
-	for name, config := range stack.Configs {
-		if err := checkObject(dockertypes.FileObjectConfig(config)); err != nil {
-			return fmt.Errorf("configs.%s.file: %w", name, err)
-		}
-	}
-	return nil
-}
-
-// checkNames rejects names with control characters, because Docker's command prints names to the
-// terminal before the API can reject them. The Compose formats already restrict the names of
-// services.
+// checkNames rejects names with control characters. The Compose formats already restrict the names of services.
 func checkNames(stack *dockertypes.Config) error {
 	names := map[string]string{}
 	for key, network := range stack.Networks {
@@ -98,7 +49,17 @@ func relativeTarget(target string) error {
 }
 
 // checkService returns an error that continues the path after the service's name.
-func checkService(stack convert.Namespace, service dockertypes.ServiceConfig, all *dockertypes.Config) error {
+func checkService(service dockertypes.ServiceConfig) error {
+	if service.Image == "" {
+		return errors.New(": no image specified")
+	}
+	if _, err := reference.ParseAnyReference(service.Image); err != nil {
+		return fmt.Errorf(".image: %w", err)
+	}
+	restart, err := opts.ParseRestartPolicy(service.Restart)
+	if err := cmp.Or(err, container.ValidateRestartPolicy(container.RestartPolicy{Name: restart.Name})); err != nil {
+		return fmt.Errorf(".restart: %w", err)
+	}
 	for i, volume := range service.Volumes {
 		if !path.IsAbs(volume.Target) && !windowsPath.MatchString(volume.Target) {
 			return fmt.Errorf(".volumes.%d: %w", i, relativeTarget(volume.Target))
@@ -116,20 +77,6 @@ func checkService(stack convert.Namespace, service dockertypes.ServiceConfig, al
 		if _, err := netip.ParseAddr(server); err != nil {
 			return fmt.Errorf(".dns.%d: %w", i, err)
 		}
-	}
-	for i, secret := range service.Secrets {
-		if _, ok := all.Secrets[secret.Source]; !ok {
-			return fmt.Errorf(".secrets.%d: there is no secret %q below secrets", i, secret.Source)
-		}
-	}
-	for i, config := range service.Configs {
-		if _, ok := all.Configs[config.Source]; !ok {
-			return fmt.Errorf(".configs.%d: there is no config %q below configs", i, config.Source)
-		}
-	}
-	service.CredentialSpec = dockertypes.CredentialSpecConfig{} // it may refer to a config that does not exist yet
-	if _, err := convert.Service(stack, service, all.Networks, all.Volumes, nil, nil); err != nil {
-		return fmt.Errorf(": %w", err)
 	}
 	return nil
 }
@@ -174,13 +121,4 @@ func checkEnums(service dockertypes.ServiceConfig) error {
 		}
 	}
 	return nil
-}
-
-// checkObject checks that the file of a secret or config can be read.
-func checkObject(o dockertypes.FileObjectConfig) error {
-	if o.External.External || o.Driver != "" {
-		return nil
-	}
-	_, err := input.ReadFile(o.File)
-	return err
 }

@@ -1,0 +1,129 @@
+package deploy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+
+	composepaths "github.com/compose-spec/compose-go/v2/paths"
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/compose-spec/compose-go/v2/utils"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
+	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
+	"github.com/meshd/meshd/cmd/meshctl/rollout"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// apply deploys the specs, and waits for the result.
+func (d *projectDeploy) apply(ctx context.Context, stack translate.Result) error {
+	d.printMode()
+	d.files.PrintNotes(d.cli.Err(), stack.Notes)
+	if names := d.orphans(); len(names) > 0 && !d.RemoveOrphans && !utils.StringToBool(d.loaded.Environment["COMPOSE_IGNORE_ORPHANS"]) {
+		fmt.Fprintf(d.cli.Err(), "Warning: these services are not in the project, and stay until you add --remove-orphans: %s\n",
+			terminal.Printable(strings.Join(names, ", ")))
+	}
+	if err := d.adoptAll(ctx, stack.Project); err != nil {
+		return err
+	}
+	return d.takingOver(ctx, stack, func() error {
+		result, err := d.send(ctx, stack.Specs, d.DryRun)
+		if err != nil {
+			return err
+		}
+		d.printInterruptions(stack.Specs, result.Changes)
+		if d.DryRun {
+			return stacks.ShowDryRun(d.cli, result.Plan)
+		}
+		return result.Await(ctx, d.cli, d.Timeout, d.Quiet)
+	})
+}
+
+// send applies the specs to a draft.
+func (d *projectDeploy) send(ctx context.Context, stack stacks.Specs, dryRun bool) (stacks.Result, error) {
+	o := stacks.Options{Prune: d.RemoveOrphans, Unsent: d.unsent(), Resolve: stacks.ResolveChanged, Login: d.login, DryRun: dryRun}
+	for name := range d.written.DisabledServices {
+		o.Spared = append(o.Spared, d.deployed[name].Name)
+	}
+	result, err := stacks.Apply(ctx, d.cli, stack, o)
+	if err != nil && strings.Contains(err.Error(), "with --prune") { // the manager's advice is for "stack deploy"
+		err = errors.New(strings.ReplaceAll(err.Error(), "with --prune", "with --remove-orphans"))
+	}
+	return result, d.files.Locate(err)
+}
+
+// printInterruptions names the services that a deploy takes offline for a moment, although it need not.
+func (d *projectDeploy) printInterruptions(stack stacks.Specs, changes []rollout.Change) {
+	var names []string
+	for _, c := range changes {
+		name := d.local(c.Name)
+		old, next := d.deployed[name], stack.Services[name].ServiceSpec
+		replaced := c.Stored != nil && !reflect.DeepEqual(c.Stored.Spec.TaskTemplate, old.TaskTemplate)
+		if replaced && hasReplicas(old, 1) && hasReplicas(c.Stored.Spec, 1) && shouldStartFirst(next) {
+			names = append(names, name)
+		}
+	}
+	if len(names) > 0 {
+		fmt.Fprintf(d.cli.Err(), "Note: this update interrupts %s, because the only task stops before the new one starts. "+
+			"To avoid that, add \"deploy: {update_config: {order: start-first}}\".\n", strings.Join(names, ", "))
+	}
+}
+
+// shouldStartFirst reports whether a service has outside clients and no update order, and two of its tasks can run side by side.
+func shouldStartFirst(spec swarm.ServiceSpec) bool {
+	ports := spec.EndpointSpec.Ports
+	return (len(ports) > 0 || specs.HasRoute(spec.Labels)) && (spec.UpdateConfig == nil || spec.UpdateConfig.Order == "") &&
+		len(volumes.Exclusive(&spec)) == 0 &&
+		!slices.ContainsFunc(ports, func(p swarm.PortConfig) bool { return p.PublishMode == swarm.PortConfigPublishModeHost })
+}
+
+// orphans returns the services of the stack that the project does not have in any profile.
+func (d *facts) orphans() (names []string) {
+	all := d.written.AllServices()
+	for name, spec := range d.deployed {
+		if _, found := all[name]; !found {
+			names = append(names, spec.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// unsent returns the services that the deploy leaves out, and that may share their data with the others. A service that runs with a mount
+// that the project has taken from it is not among them.
+func (d *facts) unsent() (names []string) {
+	for name, s := range d.written.DisabledServices {
+		lost := func(m mount.Mount) bool {
+			return !m.ReadOnly && m.Source != "" && !strings.HasPrefix(m.Target, "/dev/.mesh-") && !d.writes(s, m)
+		}
+		if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil && len(c.Mounts) > 0 && !slices.ContainsFunc(c.Mounts, lost) {
+			names = append(names, d.deployed[name].Name)
+		}
+	}
+	return names
+}
+
+// writes reports whether the project gives a service a writable mount that it was deployed with.
+func (d *facts) writes(s types.ServiceConfig, m mount.Mount) bool {
+	source := m.Source
+	if o := m.VolumeOptions; source == d.KeptVolume(d.written, s, m.Target) {
+		return true
+	} else if o != nil && o.Labels[label.Directory] != "" {
+		if source = composepaths.ExpandUser(o.Labels[label.Directory]); !filepath.IsAbs(source) {
+			source = filepath.Join(d.written.WorkingDir, source)
+		}
+	}
+	return len(s.VolumesFrom) > 0 || slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool {
+		anonymous := v.Source == "" && v.Target == m.Target
+		return !v.ReadOnly && (anonymous || filepath.Clean(v.Source) == filepath.Clean(source) || d.written.Volumes[v.Source].Name == m.Source)
+	})
+}

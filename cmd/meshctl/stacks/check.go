@@ -1,0 +1,107 @@
+package stacks
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/rollout"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// Check returns an error if the cluster lacks a network, or would accept a part of the stack and ignore it.
+func (s Specs) Check(ctx context.Context, api client.APIClient) error {
+	labels := map[string]string{}
+	for _, service := range s.Services {
+		maps.Copy(labels, service.Labels)
+	}
+	for _, key := range sorted(s.Networks) {
+		maps.Copy(labels, s.Networks[key].Labels)
+		if err := cmp.Or(s.checkExternal(ctx, api, key), s.checkPolicy(ctx, api, key), s.checkHostPorts(ctx, api, key)); err != nil {
+			return err
+		}
+	}
+	return rollout.Require(ctx, api, labels)
+}
+
+func (s Specs) checkExternal(ctx context.Context, api client.APIClient, key string) error {
+	n := s.Networks[key]
+	if !n.External || !container.NetworkMode(n.Name).IsUserDefined() {
+		return nil
+	}
+	switch found, err := api.NetworkInspect(ctx, n.Name, client.NetworkInspectOptions{}); {
+	case errdefs.IsNotFound(err):
+		return fmt.Errorf(`network %q is declared as external, but could not be found: run "meshctl network create -d overlay" first`, n.Name)
+	case err == nil && found.Network.Scope != "swarm":
+		return fmt.Errorf(`network %q is declared as external, but it is not in the right scope: %q instead of "swarm"`,
+			n.Name, found.Network.Scope)
+	default:
+		return err
+	}
+}
+
+// checkPolicy refuses another default policy for a network that exists.
+func (s Specs) checkPolicy(ctx context.Context, api client.APIClient, key string) error {
+	n := s.Networks[key]
+	want, found := n.Labels[label.Policy]
+	if !found {
+		return nil
+	}
+	existing, err := api.NetworkInspect(ctx, n.Name, client.NetworkInspectOptions{Scope: "swarm"})
+	switch has := cmp.Or(existing.Network.Labels[label.Policy], "allow"); {
+	case errdefs.IsNotFound(err):
+		return nil
+	case err == nil && has != want:
+		return fmt.Errorf("networks.%s.labels: the network has the default policy %q, and a deploy does not change networks; "+
+			"first run: meshctl policy default --network %s %s", key, has, n.Name, want)
+	}
+	return err
+}
+
+// checkHostPorts refuses a restricted port in mode host on a network of the engine. The engine would publish it on all addresses.
+func (s Specs) checkHostPorts(ctx context.Context, api client.APIClient, key string) error {
+	n := s.Networks[key]
+	for name, service := range s.Services {
+		if !service.BoundOnHost || !slices.ContainsFunc(service.TaskTemplate.Networks, n.isTarget) {
+			continue
+		}
+		if found, err := api.NetworkInspect(ctx, n.Name, client.NetworkInspectOptions{}); err == nil {
+			n.Driver = found.Network.Driver
+		}
+		if n.Driver != "" && n.Driver != "overlay" {
+			return fmt.Errorf("services.%s.ports: a port in mode host cannot have an address on the %s network %s; use an overlay network",
+				name, n.Driver, key)
+		}
+	}
+	return nil
+}
+
+func (n Network) isTarget(a swarm.NetworkAttachmentConfig) bool { return a.Target == n.Name }
+
+// CheckGrants returns one error with all that the user may not deploy. check has all but the services. It returns nil if the manager
+// cannot tell, because the deploy is checked anyway.
+func (s Specs) CheckGrants(ctx context.Context, api client.APIClient, check report.StackCheck) error {
+	for _, name := range sorted(s.Services) {
+		spec := s.Services[name].ServiceSpec
+		for _, n := range s.Networks {
+			if !n.External { // it may not exist yet
+				spec.TaskTemplate.Networks = slices.DeleteFunc(slices.Clone(spec.TaskTemplate.Networks), n.isTarget)
+			}
+		}
+		check.Services = append(check.Services, spec)
+	}
+	var checked report.StackChecked
+	if meshapi.New(api).Post(ctx, report.StacksPath+s.Name+"/check", check, &checked) != nil || checked.Refusal == "" {
+		return nil //nolint:nilerr // earlier versions lack the route
+	}
+	return errdefs.ErrPermissionDenied.WithMessage(checked.Refusal)
+}
