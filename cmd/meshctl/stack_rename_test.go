@@ -89,7 +89,7 @@ func TestLeftServiceCannotBeScaledUp(t *testing.T) {
 func TestRenameWarnsOfEmptyVolume(t *testing.T) {
 	for _, c := range []struct{ mount, volume, next, command, want string }{
 		{"data", "shop_data", pg("db", "other", ""), "deploy", `"name: shop_data"`},
-		{"data", "shop_data", pg("db", "data", ""), deployAsStore, `"name: shop_data"`},
+		{"data", "shop_data", pg("db", "data", ""), deployAsStore, "!empty"}, // the first stack still has its volume
 		{"data", "shop_data", pg("postgres", "other", ""), "deploy --prune", `"name: shop_data"`},
 		{"own", "shop_db-d", pg("postgres", "own", ""), "deploy", `"name: shop_db-d"`},
 		{"own", "shop_db-d", pg("db", "own", "") + "," + pg("second", "own", ""), "deploy", "!empty"},
@@ -102,4 +102,11 @@ func TestRenameWarnsOfEmptyVolume(t *testing.T) {
 		s.want(0, c.command, c.want)
 		s.want(0, c.command, "!empty")
 	}
+}
+
+func TestRenamedStackWarnsOfEmptyVolume(t *testing.T) {
+	s := shopOf(t, pg("db", "data", ""))
+	s.Create(membertest.OwnedVolume("shop_data", "shop_db"))
+	s.want(0, "rm shop")
+	s.want(0, deployAsStore, `"name: shop_data"`)
 }

@@ -30,7 +30,7 @@ const stopping = "waiting for the previous task to stop"
 
 // Sharer is the container of another task that can write to the same data as a given one.
 type Sharer struct {
-	// TaskID is empty for a container in which Docker Compose runs the same project or service.
+	// TaskID is empty for a container in which Docker Compose runs the same project.
 	ID, TaskID string
 	// Name is the name of the task.
 	Name string

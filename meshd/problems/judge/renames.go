@@ -20,7 +20,11 @@ func judgeTwins(q *inquiry) {
 		q.reads(store.KindService, store.KindDeploy)
 		f := q.warn(OfService(t.Service), "deploys", "two_writers",
 			fmt.Sprintf("services %s and %s run the same program, and both write to %s", t.Former.Spec.Name, t.Service.Spec.Name, t.Data), t.Advice())
-		if f.Severity = store.SeverityError; q.Deploying(t.Service.Stack()) { // the other one may be in the same file
+		f.Severity = store.SeverityError
+		if t.Neighbours() {
+			f.Severity = store.SeverityNote
+		}
+		if q.Deploying(t.Service.Stack()) { // the other one may be in the same file
 			f.For = underWay
 		}
 	}

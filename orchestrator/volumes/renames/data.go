@@ -34,6 +34,8 @@ type data struct {
 	kind, name string
 	// local is set if each node has its own.
 	local bool
+	// standIn is set for a volume that "meshctl compose" has added, and that has no data of its own.
+	standIn bool
 }
 
 func (d data) String() string { return d.kind + " " + d.name }
@@ -48,9 +50,9 @@ func dataOf(s *store.Service, template *swarm.TaskSpec) (out []data) {
 	for _, m := range volumes.Exclusive(&spec) {
 		for _, name := range sources(s, m) {
 			if m.Type == mount.TypeVolume {
-				out = append(out, data{"volume", name, onDisk(m)})
+				out = append(out, data{"volume", name, onDisk(m), strings.HasPrefix(m.Target, "/dev/.mesh-")})
 			} else if name = path.Clean(name); !noData.MatchString(name) {
-				out = append(out, data{"directory", name, true})
+				out = append(out, data{kind: "directory", name: name, local: true})
 			}
 		}
 	}
@@ -123,6 +125,16 @@ func alike(a, b *store.Service) bool {
 	x, y := a.Spec.TaskTemplate.ContainerSpec, b.Spec.TaskTemplate.ContainerSpec
 	return x != nil && y != nil && repository(x.Image) == repository(y.Image) &&
 		(shortName(a) == shortName(b) || slices.Equal(x.Command, y.Command) && slices.Equal(x.Args, y.Args) && slices.Equal(x.Env, y.Env))
+}
+
+// duplicates reports whether two services run the same program, and one writes to all data of the other. Services that each have data
+// of their own are neighbours, and share the rest on purpose.
+func duplicates(a, b *store.Service) bool {
+	own := func(s *store.Service) []data {
+		return slices.DeleteFunc(writtenBy(s, &s.Spec.TaskTemplate), func(d data) bool { return d.standIn })
+	}
+	covers := func(x, y []data) bool { return len(common(x, y)) == len(x) }
+	return alike(a, b) && (covers(own(a), own(b)) || covers(own(b), own(a)))
 }
 
 func repository(image string) string {

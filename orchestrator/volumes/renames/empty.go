@@ -28,7 +28,7 @@ func Warnings(v *store.View, s *store.Service, before *swarm.ServiceSpec, change
 		} else {
 			former = replaced(v, s, before, m)
 		}
-		former = slices.DeleteFunc(former, func(c *store.Volume) bool { return !filled(c) || c.Released || c.Missing || mounts(s, c.Name) })
+		former = slices.DeleteFunc(former, func(c *store.Volume) bool { return !filled(c) || c.Released || c.Missing || inUse(v, s, c.Name) })
 		if len(former) == 0 {
 			continue
 		}
@@ -63,20 +63,25 @@ func ofFormerSelf(v *store.View, s *store.Service, name string) []*store.Volume 
 	var likely, possible []*store.Volume
 	for _, c := range v.Volumes() {
 		for _, owner := range c.Services {
-			o := v.ServiceByName(owner)
 			stack, sameVolume := strings.CutSuffix(c.Name, strings.TrimPrefix(name, s.Stack()))
 			sameVolume = sameVolume && s.Stack() != "" && strings.HasPrefix(owner, stack+"_")
 			switch {
-			case o != nil && o != s && (o.SentIn == s.SentIn || !alike(o, s)):
 			case c.Name == strings.ReplaceAll(name, s.Spec.Name, owner), sameVolume && owner == stack+"_"+shortName(s):
 				likely = append(likely, c)
-			case o == s, s.Stack() != "" && strings.HasPrefix(owner, s.Stack()+"_"):
+			case owner == s.Spec.Name, s.Stack() != "" && strings.HasPrefix(owner, s.Stack()+"_"):
 				possible = append(possible, c)
 			}
 		}
 	}
-	return slices.DeleteFunc(append(likely, possible...), func(c *store.Volume) bool {
-		return s.SentIn != "" && slices.ContainsFunc(v.Services(), func(o *store.Service) bool { return o.SentIn == s.SentIn && mounts(o, c.Name) })
+	return append(likely, possible...)
+}
+
+// inUse reports whether the advice to mount a volume would give it a second writer. The former self of s does not count if it has left the
+// stack file, because that deploy then has to prune it.
+func inUse(v *store.View, s *store.Service, name string) bool {
+	return slices.ContainsFunc(v.Services(), func(o *store.Service) bool {
+		left := o.Stack() != "" && o.Stack() == s.Stack() && o.SentIn != s.SentIn && alike(o, s)
+		return !left && mounts(o, name)
 	})
 }
 

@@ -26,7 +26,7 @@ func Record(tx *store.Tx, old, next *store.Service, restored bool) error {
 	}
 	for _, o := range tx.Services() {
 		switch {
-		case o.ID == next.ID, o.Stack() != next.Stack() && !alike(o, next):
+		case o.ID == next.ID, o.Stack() != next.Stack() && !duplicates(o, next):
 		case !restored && o.SentIn == deploy && len(shared(next, o)) > 0:
 			next.Succeeds = slices.DeleteFunc(next.Succeeds, func(id string) bool { return id == o.ID })
 			forget(tx, o, func(id string) bool { return id == next.ID })

@@ -28,6 +28,11 @@ func (c Conflict) String() string {
 		c.Service.Spec.Name, c.Data, c.Former.Spec.Name)
 }
 
+// Neighbours reports whether the services seem to share the data on purpose.
+func (c Conflict) Neighbours() bool {
+	return c.Service.Stack() != c.Former.Stack() && !duplicates(c.Service, c.Former)
+}
+
 // Advice names the ways out.
 func (c Conflict) Advice() string {
 	remove := fmt.Sprintf(`run "meshctl service rm %s"`, c.Former.Spec.Name)

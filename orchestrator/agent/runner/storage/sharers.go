@@ -3,9 +3,7 @@ package storage
 import (
 	"context"
 	"os"
-	"path"
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
@@ -69,11 +67,9 @@ func (st *Store) withLost(listed []agent.Sharer, own container.InspectResponse) 
 	return listed
 }
 
-// isTwin reports whether Docker Compose runs the project of a task in a container, or its service under another project's name.
+// isTwin reports whether Docker Compose runs the project of a task in a container.
 func isTwin(task *container.Config, other container.Summary) bool {
-	same := func(key string) bool { return task.Labels[key] == other.Labels[key] }
-	program := func(image string) string { return strings.Split(path.Base(image), ":")[0] }
-	return other.Labels[label.ComposeOneOff] == "False" && (same(label.ComposeProject) || same(label.ComposeService) && program(task.Image) == program(other.Image))
+	return other.Labels[label.ComposeOneOff] == "False" && task.Labels[label.ComposeProject] == other.Labels[label.ComposeProject]
 }
 
 // sharedData describes a volume or a directory that two containers can both write to, or returns "" if there is none.
