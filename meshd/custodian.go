@@ -2,6 +2,7 @@ package meshd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/meshd/meshd/meshd/api/member"
@@ -29,8 +30,21 @@ func (c custodian) ProtectedVolumes(ctx context.Context, named bool) (names []st
 // GiveUpVolume implements engine.Custodian.
 func (c custodian) GiveUpVolume(ctx context.Context, name string, remove func() bool) bool {
 	if n := c.membership.Node(); n != nil {
-		return n.Agent.GiveUpVolume(ctx, name, remove)
+		return n.Agent.GiveUpVolume(ctx, name, func() bool { return c.runner.Projects.GiveUpVolume(name, remove) })
 	}
 	remove()
 	return false
+}
+
+// DirectoryUser implements engine.Custodian.
+func (c custodian) DirectoryUser(ctx context.Context, name string) string {
+	return c.runner.DirectoryUser(ctx, name)
+}
+
+// isDeployed is takeover.Host.Deployed.
+func (d *Daemon) isDeployed(ctx context.Context, project string) (bool, error) {
+	if n := d.Node(); n != nil {
+		return n.Agent.IsDeployed(ctx, project)
+	}
+	return false, errors.New("this node is not in a swarm")
 }

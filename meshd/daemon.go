@@ -220,6 +220,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.images = images.NewServer(engine.Puller.Images(), clusterLink{d}.permit)
 	d.runner = engine
 	d.disk = disk.New(disk.Config{Engine: engine.Store, Journal: cfg.volumesFile(), Peers: clusterLink{d}, Protect: d.protectVolumes, Logger: cfg.Logger})
+	engine.Projects.Deployed, engine.Projects.WasEmpty = d.isDeployed, d.disk.WasEmpty
 	calls, peers := http.NewServeMux(), http.NewServeMux()
 	peers.Handle("/", d.images)
 	peers.HandleFunc("GET "+disk.PeerPath, d.disk.ServePeer)
@@ -394,9 +395,9 @@ func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
 			Ping: d.runner.Engine.Ping, Vitals: d.proxy.Vitals, Maps: d.observer.Maps, Tables: d.observer.Tables,
 			Dataplane: d.data, Certificate: n.Keeper, Manager: n.Manager != nil,
 			Machine:   n.Conditions,
-			Intruders: n.Agent.Intruders,
-			Largest:   d.runner.Largest,
-			View:      d.data.View, Traffic: d.edge.Traffic, Lookups: d.resolver.Forwarded,
+			Intruders: n.Agent.Intruders, ReplacedDirectories: n.Agent.ReplacedDirectories,
+			Largest: d.runner.Largest,
+			View:    d.data.View, Traffic: d.edge.Traffic, Lookups: d.resolver.Forwarded,
 			Checkup: func() []report.Finding { return selftest.Checkup(d.Examiner, n) },
 		}, n.Agent, n.Client, d.log)
 	}

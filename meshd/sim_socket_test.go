@@ -82,3 +82,5 @@ type simCustodian struct{ *agent.Agent }
 func (c simCustodian) ProtectedVolumes(ctx context.Context, _ bool) ([]string, error) {
 	return c.Agent.ProtectedVolumes(ctx)
 }
+
+func (simCustodian) DirectoryUser(context.Context, string) string { return "" }

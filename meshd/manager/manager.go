@@ -37,6 +37,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/stats"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -187,6 +188,7 @@ func Open(cfg Config) (*Manager, error) {
 	portcheck.Register(mgr.server, mgr.store)
 	secrets.Register(mgr.server, mgr.store)
 	mgr.server.Handle(protocol.PathServers, volumes.Servers(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
+	mgr.server.Handle(project.PathDeployed, deployedHandler(mgr.store, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	inventory := volumes.Inventory(mgr.store, raft, raft.Barrier, mgr.dispatcher.AnnounceStamp)
 	mgr.server.Handle(protocol.PathVolumes, inventory, certs.RoleManager, certs.RoleWorker)
 	mgr.server.Handle(protocol.PathAddresses, floating.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)

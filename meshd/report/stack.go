@@ -21,6 +21,8 @@ type DraftRequest struct {
 	Name string
 	// Unsent names services that are in the client's file, but not in this deploy. The others may share data with them.
 	Unsent []string `json:",omitempty"`
+	// Replaced names networks of the manager's engine that a take-over removes first. Such a draft is only for a dry run.
+	Replaced []string `json:",omitempty"`
 }
 
 // Draft names a copy of the cluster's state, on which a client prepares a deploy.

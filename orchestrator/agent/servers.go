@@ -33,6 +33,8 @@ type Writers interface {
 	Rivals(ctx context.Context, d Database, sharers []Sharer) ([]Sharer, error)
 	// Intruders examines running containers, given by ID and with whether their volumes are exclusive. serving are those with a server.
 	Intruders(ctx context.Context, exclusive map[string]bool) (found map[string]Intruder, serving []string)
+	// ReplacedDirectory returns the path of a writable bind mount that now leads to another directory than in the container, or "".
+	ReplacedDirectory(id string) string
 }
 
 // Database is the server of a container, with its writable mounts. Shared has only the sources that other nodes can reach.
@@ -204,4 +206,19 @@ func (a *Agent) Intruders(ctx context.Context) (map[string]Intruder, error) {
 		out[workers[id].assignment().Task.ServiceID] = found[id]
 	}
 	return out, failed
+}
+
+// ReplacedDirectories returns the results of Writers.ReplacedDirectory for projects in place, by the ID of the service.
+func (a *Agent) ReplacedDirectories() map[string]string {
+	paths := map[string]string{}
+	for _, w := range a.unfinished() {
+		t, c := w.assignment(), w.current().ContainerStatus
+		if c == nil || t.Service.Labels[label.InPlace] == "" || !isReplica(t.Task) {
+			continue
+		}
+		if path := a.cfg.Runner.ReplacedDirectory(c.ContainerID); path != "" {
+			paths[t.Task.ServiceID] = path
+		}
+	}
+	return paths
 }

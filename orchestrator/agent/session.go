@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -257,4 +258,14 @@ func (a *Agent) awaitNodes(ctx context.Context, req protocol.DrainedRequest, war
 	if err != nil || len(reply.Late) > 0 {
 		a.log.Warn(warning, "task", req.TaskID, "late", reply.Late, "error", err)
 	}
+}
+
+// IsDeployed asks a manager whether a project runs in place on this node.
+func (a *Agent) IsDeployed(ctx context.Context, name string) (deployed bool, _ error) {
+	addr := a.managers.current()
+	if addr == "" {
+		return false, errNoManager
+	}
+	err := a.call(ctx, addr, project.PathDeployed, name, &deployed)
+	return deployed, err
 }

@@ -48,6 +48,10 @@ const (
 // is a volume, that keeps the file.
 const WritableFiles = "/dev/.mesh-files"
 
+// InPlaceTarget begins the target of a volume that stands for a directory of a project in place. The container does not get this mount,
+// because whoever deletes the engine's data would then empty the directory.
+const InPlaceTarget = "/dev/.mesh-in-place-"
+
 // InProject reports whether tasks follow Compose's rules. c may be nil.
 func InProject(c *swarm.ContainerSpec) bool { return c != nil && c.Labels[Compose] != "" }
 

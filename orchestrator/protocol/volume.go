@@ -71,6 +71,8 @@ type TaskVolume struct {
 	Incoming bool `json:",omitempty"`
 	// Moving says that it comes from a volume of another node.
 	Moving bool `json:",omitempty"`
+	// Share is the directory to which the volume is bound, if nodes have that on a network share.
+	Share string `json:",omitempty"`
 }
 
 // Volume is a named volume of a node.
@@ -78,6 +80,9 @@ type Volume struct {
 	Name string
 	// Remote says that the data is not on the node's own disk.
 	Remote bool `json:",omitempty"`
+	// Share says that it is in a directory on a network share. MayBeShare says that earlier versions take its file system for one.
+	Share      bool `json:",omitempty"`
+	MayBeShare bool `json:",omitempty"`
 	// Options is a checksum of the driver and its options, or zero if they are unknown. The options may contain passwords.
 	Options uint32    `json:",omitempty"`
 	Mark    mark.Mark `json:",omitempty"`

@@ -146,6 +146,7 @@ const (
 	CallsFail          ConditionType = "calls_fail"          // the Error of calls to the port Name of Service, or without Name of its own calls
 	ForeignWriter      ConditionType = "foreign_writer"      // the container Name or the process Count can write to the data of Service
 	SecondServer       ConditionType = "second_server"       // the same for a database server, or without them for another task
+	DirectoryReplaced  ConditionType = "directory_replaced"  // a task of Service writes to a directory that is no longer at the path Error
 	CertificateExpires ConditionType = "certificate_expires" // that for the host Name of Service Expires
 	CertificateMissing ConditionType = "certificate_missing" // orders for the host Name of Service fail
 )

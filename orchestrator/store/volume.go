@@ -49,6 +49,8 @@ type Volume struct {
 	NewerOn string `json:",omitempty"`
 	// Forgotten is set if tasks had used the copy before it was recorded.
 	Forgotten bool `json:",omitempty"`
+	// Share is set with Remote if the volume is bound to a directory on a network share.
+	Share bool `json:",omitempty"`
 }
 
 // Lineage identifies the data through moves and restores. A volume that starts empty has a new one, so its backups do not push

@@ -101,10 +101,13 @@ func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) erro
 	}
 	found := byName(report)
 	for name, v := range found {
+		if c := tx.Volume(name, nodeID); c != nil && c.Remote && v.MayBeShare { // it was used as a share before an upgrade
+			v.Remote, v.Share = true, true
+		}
 		if tx.Volume(name, nodeID) == nil && tx.Len() < control.MaxBatch {
 			c := newCopy(tx.View, name, n, v.Mark)
 			// The container of a task that is prepared ahead of its data creates an empty volume.
-			c.Remote, c.Options, c.Stale = v.Remote, v.Options, arrives(tx.View, name, nodeID)
+			c.Remote, c.Share, c.Options, c.Stale = v.Remote, v.Share, v.Options, arrives(tx.View, name, nodeID)
 			if c.Mark != "" {
 				c.Written, c.Forgotten = v.Written, !v.Written.IsZero()
 			}
@@ -155,7 +158,7 @@ func reconcile(v *store.View, c store.Volume, found *protocol.Volume, report pro
 	default:
 		return nil
 	}
-	c.Remote, c.Options, c.Hostname = found.Remote, found.Options, nodeName(v, c.NodeID)
+	c.Remote, c.Share, c.Options, c.Hostname = found.Remote, found.Share, found.Options, nodeName(v, c.NodeID)
 	return &c
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
@@ -81,4 +82,40 @@ func TestHomeFollowsReports(t *testing.T) {
 	expect("after the volume was removed", "n1")
 	do(func(tx *store.Tx) { tx.Remove(tx.Node("n1")) })
 	expect("after the node with an unused copy was removed")
+}
+
+func TestClusterRemembersShares(t *testing.T) {
+	s, p := storetest.New()
+	options := map[string]string{"type": "none", "o": "bind", "device": "/mnt/db"}
+	db := &store.Service{SpecVersion: 1}
+	db.ID, db.Spec.Name, db.Spec.Mode.Replicated = "db", "db", &swarm.ReplicatedService{}
+	db.Spec.Labels = map[string]string{label.Volume: Pinned}
+	db.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{
+		{Type: mount.TypeVolume, Source: "data", VolumeOptions: &mount.VolumeOptions{DriverConfig: &mount.Driver{Options: options}}},
+	}}
+	storetest.Create(t, s, p, &store.Cluster{Level: store.Capability}, &store.Node{Node: swarm.Node{ID: "n1"}}, db,
+		&store.Spec{ServiceID: "db", Number: 1, Template: db.Spec.TaskTemplate})
+	for _, c := range []struct {
+		when string
+		on1  protocol.Volume
+		want string
+	}{
+		{"on mergerfs", protocol.Volume{MayBeShare: true}, ""},
+		{"on NFS", protocol.Volume{Remote: true, Share: true, MayBeShare: true}, "/mnt/db"},
+		{"on a disk again", protocol.Volume{}, ""},
+		{"in memory, or on FUSE with an earlier version", protocol.Volume{Remote: true}, ""},
+		{"on FUSE after the upgrade", protocol.Volume{MayBeShare: true}, "/mnt/db"},
+	} {
+		c.on1.Name, c.on1.Options = "data", Checksum("local", options)
+		storetest.Do(t, s, p, func(tx *store.Tx) {
+			if err := applyReport(tx, "n1", protocol.VolumeReport{Volumes: []protocol.Volume{c.on1}}); err != nil {
+				t.Error(err)
+			}
+		})
+		s.View(func(v *store.View) {
+			if got := Assigned(v, On(firstTask(db), "n2"))[0].Share; got != c.want {
+				t.Errorf("%s: another node needs the share %q, want %q", c.when, got, c.want)
+			}
+		})
+	}
 }

@@ -128,7 +128,7 @@ func Switch(tx *store.Tx, op *store.VolumeOp) error {
 		if to == nil {
 			tx.Create(&next)
 		} else {
-			next.Meta, next.Options, next.Remote = to.Meta, to.Options, to.Remote
+			next.Meta, next.Options, next.Remote, next.Share = to.Meta, to.Options, to.Remote, to.Share
 			tx.Update(&next)
 		}
 		if from != nil && from != to {

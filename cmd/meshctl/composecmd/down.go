@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
@@ -40,6 +41,7 @@ func (c composeStack) down() *cobra.Command {
 		}
 		began := time.Now()
 		if all, _ := s.Services(ctx); !o.Volumes { // Down reports the error
+			deploy.WarnOfUndeclaredData(s, all)
 			err = deploy.CheckKept(ctx, s.CLI, all)
 		} else if len(names) == 0 {
 			err = deploy.HandBack(ctx, s, true) // the containers from an earlier "down" hold the volumes
@@ -74,7 +76,7 @@ func (c composeStack) rm() *cobra.Command {
 		}
 		o := projects.DownOptions{Volumes: *volumes, File: &projects.File{}}
 		for _, service := range services {
-			name := strings.TrimPrefix(service.Spec.Name, s.Name+"_")
+			name := stacks.ShortName(s.Name, service.Spec)
 			o.Only = append(o.Only, name)
 			o.File.Volumes = append(o.File.Volumes, translate.AnonymousVolumes(s.Name, name, service.Spec.TaskTemplate.ContainerSpec.Mounts)...)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/compose/deploy"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 )
@@ -94,7 +95,7 @@ func (c composeStack) exec() *cobra.Command {
 	detach := cmd.Flags().BoolP("detach", "d", false, "Run the command in the background")
 	index := cmd.Flags().Uint("index", 0, "Number of the replica")
 	return c.with(cmd, func(_ context.Context, s projects.Stack, args []string) error {
-		if args[0] = s.Name + "_" + args[0]; *index > 0 {
+		if args[0] = stacks.ServiceName(s.Name, args[0]); *index > 0 {
 			args[0] += fmt.Sprint(".", *index)
 		}
 		flags := []string{

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/deploy"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 )
 
 // addGraceFlag adds Compose's --timeout. The result returns nil if it was not given.
@@ -51,7 +51,7 @@ func (c composeStack) selected(ctx context.Context, s projects.Stack, names []st
 	}
 	all, err := s.Services(ctx)
 	return slices.DeleteFunc(all, func(o swarm.Service) bool {
-		return !slices.Contains(names, strings.TrimPrefix(o.Spec.Name, s.Name+"_"))
+		return !slices.Contains(names, stacks.ShortName(s.Name, o.Spec))
 	}), err
 }
 
@@ -116,7 +116,7 @@ func (c composeStack) upMissing(ctx context.Context, o deploy.UpOptions) error {
 func requireContainers(s projects.Stack, services []swarm.Service, names []string) error {
 	services = s.Restartable(services, names)
 	for _, name := range names {
-		if !slices.ContainsFunc(services, func(o swarm.Service) bool { return o.Spec.Name == s.Name+"_"+name }) {
+		if !slices.ContainsFunc(services, func(o swarm.Service) bool { return o.Spec.Name == stacks.ServiceName(s.Name, name) }) {
 			return fmt.Errorf(`service %q has no container to start: use "meshctl compose up"`, name)
 		}
 	}

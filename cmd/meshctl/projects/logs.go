@@ -1,6 +1,7 @@
 package projects
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/logview"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 )
@@ -31,13 +33,14 @@ func (s Stack) Logs(ctx context.Context, names []string, o LogOptions) error {
 	var full []string
 	for _, name := range names { // "stack services" shows the full names, so users type both
 		if !slices.ContainsFunc(services, func(o swarm.Service) bool { return o.Spec.Name == name }) ||
-			slices.ContainsFunc(services, func(o swarm.Service) bool { return o.Spec.Name == s.Name+"_"+name }) {
-			name = s.Name + "_" + name
+			slices.ContainsFunc(services, func(o swarm.Service) bool { return s.short(o) == name }) {
+			name = stacks.ServiceName(s.Name, name)
 		}
 		full = append(full, name)
 	}
-	width, formats := 0, map[string]string{}
+	width, formats, shortNames := 0, map[string]string{}, map[string]string{}
 	for _, service := range services {
+		shortNames[service.Spec.Name] = s.short(service)
 		if len(full) == 0 || slices.Contains(full, service.Spec.Name) {
 			width = max(width, len(s.short(service)+"-10"))
 			if service.Spec.Mode.Replicated == nil {
@@ -46,7 +49,7 @@ func (s Stack) Logs(ctx context.Context, names []string, o LogOptions) error {
 		}
 	}
 	err = o.Read(ctx, s.CLI, s.Name, full, func(l report.LogLine) error {
-		short, prefix := strings.TrimPrefix(l.Service, s.Name+"_"), ""
+		short, prefix := cmp.Or(shortNames[l.Service], strings.TrimPrefix(l.Service, s.Name+"_")), ""
 		if formats[short] == "" {
 			formats[short] = s.prefixFormat(o, max(width, len(short+"-10")), len(formats))
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -29,7 +30,7 @@ func (s Stack) filter() client.Filters {
 
 // short returns the name of a service in its project.
 func (s Stack) short(service swarm.Service) string {
-	return strings.TrimPrefix(service.Spec.Name, s.Name+"_")
+	return stacks.ShortName(s.Name, service.Spec)
 }
 
 // Services returns the named services, or all if there are no names, sorted by name.

@@ -35,9 +35,9 @@ type Options struct {
 	// Prune removes the services that are neither in the specs nor in Spared.
 	Prune  bool
 	Spared []string
-	// Unsent is report.DraftRequest.Unsent.
-	Unsent  []string
-	Resolve string
+	// Unsent and Replaced are those of report.DraftRequest.
+	Unsent, Replaced []string
+	Resolve          string
 	// Login returns the registry login that a service with an image gets. It may be nil.
 	Login  func(image string) (string, error)
 	DryRun bool
@@ -82,7 +82,7 @@ func Apply(ctx context.Context, cli command.Cli, specs Specs, o Options) (r Resu
 		r.Changes = s.changes
 		return nil
 	}
-	request := report.DraftRequest{Name: specs.Name, Unsent: o.Unsent}
+	request := report.DraftRequest{Name: specs.Name, Unsent: o.Unsent, Replaced: o.Replaced}
 	if o.DryRun {
 		s.out = io.Discard
 		r.Plan, err = dryRun(ctx, s.api, request, send)

@@ -124,10 +124,18 @@ func confirmImport(ctx context.Context, dockerCLI command.Cli, name string, o Im
 		return plan, err
 	}
 	defer resp.Body.Close()
-	if err := json.NewDecoder(resp.Body).Decode(&plan); err != nil || plan.Replaces == "" {
+	if err := json.NewDecoder(resp.Body).Decode(&plan); err != nil {
 		return plan, err
 	}
-	text := fmt.Sprintf("This replaces volume %s on %s, and keeps its data under another name.", name, plan.Replaces)
+	text := replacesDirectory(ctx, dockerCLI, name, plan.NodeID, plan.Hostname)
+	switch {
+	case text != "":
+		text += " The former ones are kept in a new volume."
+	case plan.Replaces != "":
+		text = fmt.Sprintf("This replaces volume %s on %s, and keeps its data under another name.", name, plan.Replaces)
+	default:
+		return plan, nil
+	}
 	if len(plan.Restarts) > 0 {
 		text += fmt.Sprintf(" Tasks of %s restart on %s.", strings.Join(plan.Restarts, ", "), plan.Hostname)
 	}

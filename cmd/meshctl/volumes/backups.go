@@ -88,6 +88,11 @@ func Restore(ctx context.Context, dockerCLI command.Cli, name string, request re
 	if err := send(true); err != nil {
 		return err
 	}
+	for _, b := range plan.Backups {
+		if text := replacesDirectory(ctx, dockerCLI, b.Volume, plan.NodeID, plan.Hostname); text != "" {
+			plan.Effects = append(plan.Effects, text)
+		}
+	}
 	printRestore(dockerCLI, plan)
 	if len(plan.Effects) > 0 && !request.Replace {
 		if err := terminal.Confirm(dockerCLI); err != nil {

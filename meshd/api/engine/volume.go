@@ -42,6 +42,8 @@ type Custodian interface {
 	// GiveUpVolume calls remove, which reports whether the volume is gone, and tells the managers that a user has asked for that. It
 	// reports whether they had a record of it.
 	GiveUpVolume(ctx context.Context, name string, remove func() bool) bool
+	// DirectoryUser names a container that runs with the directory for which a volume stands, or returns "".
+	DirectoryUser(ctx context.Context, name string) string
 }
 
 // RemoveVolume tells the cluster that the tasks of a volume may start afresh. That holds also if the volume is already gone.
@@ -54,6 +56,10 @@ func (e *Engine) RemoveVolume(w http.ResponseWriter, r *http.Request) (err error
 	var header http.Header
 	var body []byte
 	known := e.Custodian.GiveUpVolume(r.Context(), name, func() bool {
+		if user := e.Custodian.DirectoryUser(r.Context(), name); user != "" {
+			err = fault.New(http.StatusConflict, "remove %s: volume is in use - [%s]", name, user)
+			return false
+		}
 		status, header, body, err = e.Fetch(r)
 		return status == http.StatusNoContent || status == http.StatusNotFound
 	})

@@ -94,6 +94,8 @@ func (c custodian) ProtectedVolumes(_ context.Context, named bool) ([]string, er
 	return []string{anonymousA, "data"}, c.err
 }
 
+func (custodian) DirectoryUser(context.Context, string) string { return "" }
+
 func (c custodian) GiveUpVolume(_ context.Context, name string, remove func() bool) bool {
 	if remove() {
 		c.givenUp <- name

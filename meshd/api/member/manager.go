@@ -130,6 +130,14 @@ func Effect(ctx context.Context, c Control, fn func(context.Context) error) erro
 	return fn(ctx)
 }
 
+// ReplacedNetworks returns the names of the engine's networks that a draft takes to be gone.
+func ReplacedNetworks(c Control) []string {
+	if d, ok := c.(interface{ ReplacedNetworks() []string }); ok {
+		return d.ReplacedNetworks()
+	}
+	return nil
+}
+
 // control returns the control plane, or an error for the client that says why this node has none.
 func control(ctx context.Context, n Node) (Control, error) {
 	c, ok := ManagerOf(ctx, n)

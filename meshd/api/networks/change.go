@@ -77,12 +77,12 @@ func (h *Handlers) overlayCreate(w http.ResponseWriter, r *http.Request, c membe
 	if err := spec.ValidateNetwork(req); err != nil {
 		return err
 	}
-	if err := h.checkEngineName(r.Context(), req.Name); err != nil {
+	if err := h.checkEngineName(r.Context(), c, req.Name); err != nil {
 		return err
 	}
-	hosts, err := h.HostRoutes()
+	hosts, err := h.hostRoutes(r.Context(), c)
 	if err != nil {
-		return fmt.Errorf("api: read the host's routes: %w", err)
+		return err
 	}
 	n := &store.Network{Network: swarm.Network{ID: store.NewID(), Spec: spec.NetworkSpec(req)}, Aux: spec.AuxAddresses(req.IPAM)}
 	if req.Ingress {

@@ -2,12 +2,16 @@ package networks
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -16,11 +20,29 @@ func nameTaken(name string) error {
 }
 
 // checkEngineName returns an error if a network of the engine has the given name.
-func (h *Handlers) checkEngineName(ctx context.Context, name string) error {
+func (h *Handlers) checkEngineName(ctx context.Context, c member.Control, name string) error {
+	if slices.Contains(member.ReplacedNetworks(c), name) {
+		return nil
+	}
 	if local, err := h.Engine.Network(ctx, name); err == nil && local.Name == name && local.Labels[netopt.Network] == "" {
 		return nameTaken(name)
 	}
 	return nil
+}
+
+// hostRoutes returns the routes of the machine that a new network must not hide.
+func (h *Handlers) hostRoutes(ctx context.Context, c member.Control) ([]overlay.HostRoute, error) {
+	routes, err := h.HostRoutes()
+	if err != nil {
+		return nil, fmt.Errorf("api: read the host's routes: %w", err)
+	}
+	for _, name := range member.ReplacedNetworks(c) {
+		local, _ := h.Engine.Network(ctx, name) // a missing one has no routes
+		for _, pool := range local.IPAM.Config {
+			routes = slices.DeleteFunc(routes, func(r overlay.HostRoute) bool { return r.Prefix == pool.Subnet })
+		}
+	}
+	return routes, nil
 }
 
 // checkNameAndCount returns an error if another network of the swarm has the given name, or if the swarm has the maximum

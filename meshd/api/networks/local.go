@@ -2,7 +2,6 @@ package networks
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
 
 	"github.com/moby/moby/api/types/network"
@@ -22,15 +21,15 @@ func (h *Handlers) localCreate(w http.ResponseWriter, r *http.Request, c member.
 	if err := spec.ValidateLocal(req); err != nil {
 		return err
 	}
-	if err := h.checkEngineName(r.Context(), req.Name); err != nil {
+	if err := h.checkEngineName(r.Context(), c, req.Name); err != nil {
 		return err
 	}
 	n := spec.LocalSpec(req)
 	var hosts []overlay.HostRoute // not checked for macvlan and ipvlan, which can use the subnet of the nodes
 	if req.Driver == network.NetworkBridge {
 		var err error
-		if hosts, err = h.HostRoutes(); err != nil {
-			return fmt.Errorf("api: read the host's routes: %w", err)
+		if hosts, err = h.hostRoutes(r.Context(), c); err != nil {
+			return err
 		}
 	}
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {

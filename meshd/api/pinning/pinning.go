@@ -137,8 +137,8 @@ func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.Service
 	if err != nil {
 		return nil, err
 	}
-	p.consume(ctx, n)
-	if ch.note == "" || n.Digest == "" && p.engine.FailedLookup(n.Tagged()) == nil { // the latter note is for an earlier command
+	_ = member.Effect(ctx, c, func(context.Context) error { p.consume(ctx, n); return nil }) // a dry run leaves it to the deploy
+	if ch.note == "" || n.Digest == "" && p.engine.FailedLookup(n.Tagged()) == nil {         // the latter note is for an earlier command
 		return nil, nil
 	}
 	err = member.Effect(ctx, c, func(context.Context) error { // "docker stack deploy" drops the notes for new services

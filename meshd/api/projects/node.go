@@ -26,6 +26,7 @@ type Host interface {
 	Image(context.Context, project.ImageRequest) (project.Image, error)
 	Adopt(context.Context, project.Adoption) ([]string, error)
 	Survey(context.Context, project.SurveyRequest) (project.Survey, error)
+	Check(context.Context, project.Move) error
 	Take(context.Context, project.Move) error
 	Finish(context.Context, project.Move) error
 	Return(context.Context, project.Move) error
@@ -44,7 +45,10 @@ type result[Out any] struct {
 func Register(calls *http.ServeMux, h Host) {
 	serve(calls, project.CallAdopt, h.Adopt)
 	serve(calls, project.CallSurvey, h.Survey)
-	for name, step := range map[string]func(context.Context, project.Move) error{project.CallTake: h.Take, project.CallFinish: h.Finish, project.CallReturn: h.Return} {
+	steps := map[string]func(context.Context, project.Move) error{
+		project.CallCheck: h.Check, project.CallTake: h.Take, project.CallFinish: h.Finish, project.CallReturn: h.Return,
+	}
+	for name, step := range steps {
 		serve(calls, name, func(ctx context.Context, m project.Move) (none struct{}, _ error) { return none, step(ctx, m) })
 	}
 }
@@ -83,7 +87,9 @@ func call[Out any](ctx context.Context, c member.Control, n *store.Node, name st
 		return none, err
 	}
 	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
+	if res.StatusCode == http.StatusNotFound {
+		return none, errors.New(project.TooOld)
+	} else if res.StatusCode != http.StatusOK {
 		return none, tunnel.StatusError(res)
 	}
 	var out result[Out]

@@ -38,14 +38,18 @@ func Routes(n member.Node, h Host) []wire.Route {
 			return h.Image(ctx, req)
 		}),
 	}
-	for _, name := range []string{project.CallTake, project.CallFinish, project.CallReturn} {
+	for _, name := range []string{project.CallCheck, project.CallTake, project.CallFinish, project.CallReturn} {
 		routes = append(routes, route(n, name, access.Administer, func(ctx context.Context, c member.Control, m project.Move) (any, error) {
 			var node *store.Node
 			c.Store().View(func(v *store.View) { node = v.Node(m.Node) })
-			if _, err := call[struct{}](ctx, c, node, name, m); err != nil {
-				return nil, err
+			if _, err := call[struct{}](ctx, c, node, name, m); err != nil || name != project.CallTake {
+				return struct{}{}, err
 			}
-			return struct{}{}, awaitVolumes(ctx, c, m.Node, slices.Collect(maps.Values(m.Rename)))
+			filled := slices.Collect(maps.Values(m.Rename))
+			for _, one := range m.Copy {
+				filled = append(filled, one.Volume)
+			}
+			return struct{}{}, awaitVolumes(ctx, c, m.Node, filled)
 		}))
 	}
 	return routes

@@ -21,6 +21,7 @@ type draft struct {
 	deploy         store.Deploy
 	user           access.User // the creator
 	before, state  *store.Store
+	replaced       []string // as in report.DraftRequest
 	// networks are the transactions that create networks, and steps all others.
 	networks, steps []func(*store.Tx) error
 	effects         []func(context.Context) error
@@ -56,12 +57,18 @@ func (d *draft) Propose(ctx context.Context, b store.Batch) (uint64, error) {
 // Postpone is called by member.Effect.
 func (d *draft) Postpone(fn func(context.Context) error) { d.effects = append(d.effects, fn) }
 
+// ReplacedNetworks is called by member.ReplacedNetworks.
+func (d *draft) ReplacedNetworks() []string { return d.replaced }
+
 // maxAttempts limits how often a commit is repeated because the control loops have written to one of its objects.
 const maxAttempts = 20
 
 // commit repeats the transactions on the real store. Networks come first, because services are checked against their subnets. All
 // else is one batch if it fits. The commit goes on if the client disconnects.
 func (d *draft) commit(ctx context.Context) error {
+	if len(d.replaced) > 0 {
+		return fault.Invalid("a draft that replaces networks of the engine cannot be stored")
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*member.ManagerTimeout)
 	defer cancel()
 	for _, prepare := range append(d.effects, d.createNetworks) {

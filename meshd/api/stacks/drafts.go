@@ -98,6 +98,7 @@ func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.
 	deploy.Unsent = stack.Unsent
 	d, err := newDraft(r.Context(), c, deploy)
 	if err == nil {
+		d.replaced = stack.Replaced
 		err = d.include(r.Context(), stack.Unsent)
 	}
 	if err == nil {

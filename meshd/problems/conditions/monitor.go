@@ -54,6 +54,8 @@ type Sources struct {
 	Machine func(context.Context) []store.Condition
 	// Intruders is that of agent.Agent. It is optional.
 	Intruders func(context.Context) (map[string]agent.Intruder, error)
+	// ReplacedDirectories is that of agent.Agent. It is optional.
+	ReplacedDirectories func() map[string]string
 	// Traffic is that of the load balancer, and View has the IDs of its services.
 	Traffic func() ([]*ebpf.Traffic, error)
 	View    func() agent.View
@@ -109,6 +111,7 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 		m.add(m.Machine(ctx)...)
 	}
 	m.lookAtWriters(ctx)
+	m.lookAtDirectories()
 	if due, end := m.Certificate.RenewAt(), m.Certificate.NotAfter(); time.Since(due) > end.Sub(due)/2 {
 		m.add(store.Condition{Type: store.RenewalOverdue, Expires: end})
 	}

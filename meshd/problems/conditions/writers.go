@@ -26,3 +26,13 @@ func (m *monitor) lookAtWriters(ctx context.Context) {
 		m.add(before...)
 	}
 }
+
+// lookAtDirectories finds the tasks whose writes no longer reach the directory of their project.
+func (m *monitor) lookAtDirectories() {
+	if m.ReplacedDirectories == nil {
+		return
+	}
+	for service, path := range m.ReplacedDirectories() {
+		m.add(store.Condition{Type: store.DirectoryReplaced, Service: service, Error: path})
+	}
+}

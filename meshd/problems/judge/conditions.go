@@ -58,6 +58,8 @@ func findConditions(c *Case, _ string) {
 				f, judged[same] = conditionOfWay(c, s, OfNode(n).Name, is), true
 			case is.Type == store.ForeignWriter || is.Type == store.SecondServer:
 				f, judged[same] = conditionOfWriter(s, OfNode(n).Name, is), true
+			case is.Type == store.DirectoryReplaced:
+				f, judged[same] = conditionOfDirectory(s, OfNode(n).Name), true
 			case is.Type == store.CallsFail:
 				f, judged[same] = conditionOfCalls(OfService(s), OfNode(n).Name, is), true
 			case is.Type == store.CertificateExpires || is.Type == store.CertificateMissing:

@@ -34,6 +34,14 @@ func conditionOfWriter(s *store.Service, node string, is store.Condition) (f Fin
 	return f
 }
 
+// conditionOfDirectory returns the finding for a service whose directory was deleted or renamed while it ran.
+func conditionOfDirectory(s *store.Service, node string) (f Finding) {
+	f.Subject, f.Check, f.Item, f.Severity = OfService(s), checkVolumes, string(store.DirectoryReplaced), store.SeverityError
+	f.Cause = fmt.Sprintf("service %s on node %s writes to a directory that was deleted or moved from its path", s.Spec.Name, node)
+	f.Advice = "once the path has the right files, run `meshctl compose up`. The new task starts with these, and without later writes"
+	return f
+}
+
 // oneServerAdvice is for a service whose task has the data directory of another database server.
 func oneServerAdvice(s *store.Service) string {
 	if s.Spec.Mode.Replicated != nil && services.Tasks(s.Spec.Mode, 0) > 1 {

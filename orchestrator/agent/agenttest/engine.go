@@ -232,6 +232,9 @@ func (*Engine) Intruders(context.Context, map[string]bool) (map[string]agent.Int
 	return nil, nil
 }
 
+// ReplacedDirectory implements agent.Writers.
+func (*Engine) ReplacedDirectory(string) string { return "" }
+
 // NoteService implements agent.Runner.
 func (e *Engine) NoteService(string, swarm.Annotations) {}
 

@@ -44,6 +44,9 @@ func (cr creator) prepare(ctx context.Context, t agent.Task) (string, error) {
 	if err := cr.files.Add(ctx, t, &p); err != nil {
 		return "", err
 	}
+	if err := cr.storage.DeclareDirectories(ctx, p.Directories); err != nil {
+		return "", err
+	}
 	networks := slices.Clone(t.Local)
 	for _, a := range t.Attachments {
 		networks = append(networks, a.Network)

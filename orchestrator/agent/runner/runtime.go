@@ -30,6 +30,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
@@ -46,6 +47,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/taskfiles"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/logs/kept"
+	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/overlay/attach/netopt"
@@ -145,7 +147,10 @@ func New(cfg Config) (*Runtime, error) {
 	r.Store = &storage.Store{Engine: e, Info: info, SparedDir: cfg.TaskDir + "-spared", TaskOf: r.taskOf, Changed: r.volumes, Log: log}
 	r.keeper = &helper.Keeper{Launcher: r.Helpers, Command: cfg.Holder, Log: log}
 	r.Store.Keeper, r.ProcessDir = r.keeper, cmp.Or(cfg.MemoryDir, cfg.TaskDir)+"-processes"
-	r.Projects = &takeover.Host{Engine: e, Storage: r.Store, Helpers: r.Helpers, Puller: r.Puller, Dir: cfg.TaskDir + "-projects"}
+	r.Projects = &takeover.Host{
+		Engine: e, Storage: r.Store, Helpers: r.Helpers, Puller: r.Puller, Dir: cfg.TaskDir + "-projects",
+		Stopped: make(engine.Signal, 1), Log: log,
+	}
 	r.Kept = kept.New(cfg.LogDir, logEngine{r.Runner}, log)
 	r.BeforeRemove = func(ctx context.Context, id string, labels map[string]string) {
 		r.Kept.Keep(keptContainer(id, labels))(ctx)
@@ -165,6 +170,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 	g.Go(func() error { return r.followEvents(ctx) })
 	g.Go(func() error { return r.followChanges(ctx) })
 	g.Go(func() error { return r.FollowMachine(ctx) })
+	g.Go(func() error { return r.Projects.Run(ctx) })
 	g.Go(func() error {
 		if err := r.replaceHelpers(ctx); err != nil {
 			r.log.Debug("cannot remove helpers of an earlier process", "error", err)
@@ -205,8 +211,14 @@ func (r *Runtime) reserveNames(ctx context.Context) {
 	for attempt := 0; err != nil && attempt < 5 && tick.Sleep(ctx, 100*time.Millisecond<<attempt); attempt++ {
 		err = r.Projects.Reserve(ctx)
 	}
-	if err != nil && ctx.Err() == nil && !engine.Unreachable(err) {
+	if err != nil && ctx.Err() == nil && !errdefs.IsUnavailable(engine.Classify(err)) {
 		r.log.Warn("cannot keep Docker Compose from starting a project", "error", err)
+	}
+}
+
+func (r *Runtime) protectDirectories(ctx context.Context) {
+	if err := r.ProtectDirectories(ctx); err != nil && ctx.Err() == nil && !errdefs.IsUnavailable(err) {
+		r.log.Warn("cannot protect the directories of projects from a deletion of the engine's data", "error", err)
 	}
 }
 
@@ -226,6 +238,7 @@ func (r *Runtime) followChanges(ctx context.Context) error {
 		r.volumes.Notify()
 		r.description.Notify()
 		reserving.Go(func() { r.reserveNames(ctx) })
+		reserving.Go(func() { r.protectDirectories(ctx) })
 		for open := true; open; {
 			select {
 			case m := <-stream.Messages:
@@ -237,6 +250,9 @@ func (r *Runtime) followChanges(ctx context.Context) error {
 				case m.Type == events.VolumeEventType:
 					if !volumes.Anonymous(m.Actor.ID) {
 						r.volumes.Notify()
+					}
+					if m.Action == events.ActionDestroy && strings.Contains(m.Actor.ID, project.DirectoryPrefix) {
+						reserving.Go(func() { r.reserveNames(ctx) })
 					}
 				case m.Action != events.ActionCreate && !r.isTaskEvent(m):
 					r.attachments.Notify()

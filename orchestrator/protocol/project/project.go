@@ -4,12 +4,17 @@
 package project
 
 import (
+	"bytes"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+
+	"github.com/meshd/meshd/orchestrator/volumes/database"
 )
 
 // Path precedes the name of each call, on managers and on nodes. All use POST.
@@ -20,10 +25,14 @@ const (
 	CallImage  = "image"  // ImageRequest, Image
 	CallAdopt  = "adopt"  // Adoption
 	CallSurvey = "survey" // SurveyRequest, a Survey of each node
+	CallCheck  = "check"  // Move; it only makes the checks of CallTake
 	CallTake   = "take"   // Move
 	CallFinish = "finish" // Move
 	CallReturn = "return" // Move
 )
+
+// PathDeployed is a call of a node to a manager. It takes the name of a project, and reports whether that runs in place on the node.
+const PathDeployed = "/v1/project"
 
 // TooOld is the error for a node that does not know these calls.
 const TooOld = "the node needs a newer meshd"
@@ -39,6 +48,8 @@ type ImageRequest struct {
 type Image struct {
 	Ref     string
 	Volumes []string `json:",omitempty"`
+	// Data is the directory of the database that it starts, unless that is in one of Volumes.
+	Data string `json:",omitempty"`
 	// Server is its command, if it also exposes ports.
 	Server  []string `json:",omitzero"`
 	Checked bool     `json:",omitempty"` // it has a health check
@@ -68,11 +79,16 @@ type Survey struct {
 	Machine string
 	// Inodes has those paths of the request that exist and are not empty directories.
 	Inodes map[string]uint64
-	// Ran is set if Compose has left containers, volumes or networks, and Taken if the node keeps it from running the project.
+	// Ran is set if the project has run in place, or Compose has left containers, volumes or networks. Taken is set if the node keeps
+	// Compose from running the project.
 	Ran, Taken bool
 	Containers []Container
 	// Networks has the engine's own networks by name.
 	Networks map[string]Network
+	// Replaced lists the services whose tasks write to a directory that is no longer at its path.
+	Replaced []string
+	// Empty lists the volumes for directories that had no files when they were last seen.
+	Empty []string
 }
 
 // Network is a network of an engine. It is Shared if it belongs to others, or has their containers.
@@ -87,6 +103,14 @@ type Container struct {
 	Tag, Image string
 	// Mounts has the volumes and the paths that it writes to, by target.
 	Mounts map[string]string
+	// Writes has all of these in a Move, where Mounts has only some.
+	Writes map[string]string
+}
+
+// Copy is a directory that a container has outside of volumes, with the volume that gets its files.
+type Copy struct {
+	Service, Path, Volume string
+	Slot                  int
 }
 
 // Move is a step between Compose and the cluster.
@@ -96,6 +120,11 @@ type Move struct {
 	Containers []Container
 	// Rename has the new names of anonymous volumes.
 	Rename map[string]string
+	Copy   []Copy
+	// Directories are the volumes that stand for the project's directories.
+	Directories []mount.Mount
+	// Client is the result of Process for the command that moves the project. If it dies, the node completes or undoes the move.
+	Client string
 	// Shared lists the networks that stay in the engine.
 	Shared []string
 	// Missing lists the directories to create.
@@ -111,6 +140,32 @@ func ThisMachine() string {
 	return name + " " + strings.TrimSpace(string(boot))
 }
 
+// Process returns a text that begins with the ID of a process, and tells it from all others. It returns "" if the process has ended.
+func Process(pid string) string {
+	const startField = 19 // after the name; see proc_pid_stat(5)
+	stat, _ := os.ReadFile("/proc/" + pid + "/stat")
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	if len(fields) <= startField || fields[0] == "Z" {
+		return ""
+	}
+	return pid + " " + fields[startField] + " " + ThisMachine()
+}
+
+// SameSource reports whether two names of volumes, or two paths of this machine, stand for the same data.
+func SameSource(a, b string) bool {
+	x, errA := os.Stat(a)
+	y, errB := os.Stat(b)
+	return filepath.Clean(a) == filepath.Clean(b) || errA == nil && errB == nil && os.SameFile(x, y)
+}
+
+// DirectoryPrefix begins the key of a volume that stands for a directory of a project in place.
+const DirectoryPrefix = "in-place-"
+
+// IsDirectory reports whether a volume stands for a directory of a project in place.
+func IsDirectory(project, volume string) bool {
+	return strings.HasPrefix(volume, project+"_"+DirectoryPrefix)
+}
+
 // ImageOf returns the facts about an image, from its configuration or that of a container that changes nothing.
 func ImageOf(ref string, c *container.Config) Image {
 	image := Image{Ref: ref, Checked: c.Healthcheck != nil && len(c.Healthcheck.Test) > 1}
@@ -119,6 +174,10 @@ func ImageOf(ref string, c *container.Config) Image {
 	}
 	if slices.Sort(image.Volumes); len(c.ExposedPorts) > 0 {
 		image.Server = append([]string{}, c.Cmd...)
+	}
+	dir := database.Container{WorkingDir: c.WorkingDir, Entrypoint: c.Entrypoint, Cmd: c.Cmd, Env: c.Env}.Server().Dir
+	if dir != "/" && !slices.ContainsFunc(image.Volumes, func(outer string) bool { return strings.HasPrefix(dir+"/", outer+"/") }) {
+		image.Data = dir
 	}
 	return image
 }

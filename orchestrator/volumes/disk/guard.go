@@ -31,7 +31,7 @@ func (n *Node) Admit(ctx context.Context, volumes []protocol.TaskVolume, startin
 		if err := n.checkArrived(ctx, v.Name); err != nil {
 			return err
 		}
-		if err := n.checkShare(ctx, v.Name); err != nil {
+		if err := n.checkShare(ctx, v); err != nil {
 			return err
 		}
 		if err := n.checkMark(ctx, v); err != nil {
@@ -125,7 +125,9 @@ func (n *Node) remnant(ctx context.Context, name string) (bool, error) {
 func (n *Node) Report(ctx context.Context, all []protocol.Volume) (out protocol.VolumeReport, err error) {
 	out.Marked, out.Stamped = true, true
 	for _, v := range all {
-		v.Remote = v.Remote || inode(n.shareNote(ctx, v.Name)) != 0 // or the empty directory would be recorded as the data
+		if inode(n.shareNote(ctx, v.Name)) != 0 { // or the empty directory would be recorded as the data
+			v.Remote, v.Share = true, true
+		}
 		if v.Mark, err = n.reportedMark(ctx, v); v.Mark != "" {
 			v.Written, err = n.stampOf(ctx, v.Name)
 		}
@@ -138,6 +140,7 @@ func (n *Node) Report(ctx context.Context, all []protocol.Volume) (out protocol.
 			out.Volumes = append(out.Volumes, v)
 		}
 	}
+	n.forgetDirectories(all)
 	away, err := n.noteDisk(ctx, all)
 	if err != nil {
 		return out, err

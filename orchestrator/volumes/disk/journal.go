@@ -56,6 +56,8 @@ type state struct {
 	Away map[string]bool
 	// Disks has the ID of the disk on which each volume was last seen.
 	Disks map[string]string `json:",omitempty"`
+	// Directories has those of Compose projects, by the names of their volumes.
+	Directories map[string]directory `json:",omitempty"`
 }
 
 // journal keeps the state in a file. A change takes effect only if it is on the disk.

@@ -46,9 +46,6 @@ func (v Volume) mark() mark.Mark {
 	if v.external() && unix.Statx(unix.AT_FDCWD, v.Dir, 0, unix.STATX_INO|unix.STATX_BTIME, &dir) == nil {
 		m = m.In(dir.Ino, dir.Btime.Sec)
 	}
-	if used, err := os.ReadFile(filepath.Join(v.home, usedFile)); err == nil && hasFiles(v.Dir) {
-		m = v.storedMark() + mark.Mark(used)
-	}
 	if !m.Valid() {
 		return ""
 	}
@@ -66,7 +63,7 @@ func (n *Node) markOf(ctx context.Context, name string) (mark.Mark, error) {
 	case err != nil:
 		return "", unavailable("cannot identify volume %s: %v", name, err)
 	}
-	return v.mark(), nil
+	return n.currentMark(v, false), nil
 }
 
 // reportedMark is like markOf, but asks the engine only about volumes that may have a mark. A node may have thousands of others.
@@ -95,11 +92,10 @@ func (n *Node) Mark(ctx context.Context, name string) mark.Mark {
 			return ""
 		}
 	}
-	if err := v.noteShare(); err != nil {
+	if err := v.noteShare(false); err != nil {
 		n.cfg.Logger.Warn("cannot record the network share of volume", "volume", name, "error", err)
 	}
-	v.noteUse()
-	return v.mark()
+	return n.currentMark(v, true)
 }
 
 // checkMark returns an error unless a volume has the data of a task. The managers learn of the loss with the next report.
@@ -110,7 +106,7 @@ func (n *Node) checkMark(ctx context.Context, v protocol.TaskVolume) error {
 	if found, err := n.markOf(ctx, v.Name); err != nil || v.Mark.Matches(found) {
 		if found.External() {
 			located, _ := n.locate(ctx, v.Name) // an empty result has no use to note
-			located.noteUse()
+			n.currentMark(located, true)
 		}
 		return err
 	}
@@ -120,7 +116,7 @@ func (n *Node) checkMark(ctx context.Context, v protocol.TaskVolume) error {
 // OpenMarked is like Open, but returns an error if another volume has taken the name. want may be empty.
 func (n *Node) OpenMarked(ctx context.Context, name string, want mark.Mark) (Volume, error) {
 	v, err := n.Open(ctx, name)
-	if err == nil && !want.Matches(v.mark()) {
+	if err == nil && !want.Matches(n.currentMark(v, false)) {
 		err = rpc.Errorf(errdefs.ErrFailedPrecondition, "volume %s is missing on its node, which has another volume with that name", name)
 	}
 	return v, err

@@ -3,14 +3,17 @@ package disk_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/containerd/errdefs"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/disk/disktest"
@@ -51,9 +54,14 @@ func TestOnlyTheMarkedVolumeIsUsed(t *testing.T) {
 // mountShare mounts a network file system whose server is down.
 func mountShare(t *testing.T, dir string) {
 	t.Helper()
+	mountFUSE(t, dir, "fuse.sshfs")
+}
+
+func mountFUSE(t *testing.T, dir, fsType string) {
+	t.Helper()
 	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err == nil {
-		err = unix.Mount("nas:/export", dir, "fuse.sshfs", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fd))
+		err = unix.Mount("nas:/export", dir, fsType, 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fd))
 		must(t, unix.Close(fd))
 	}
 	if err != nil {
@@ -89,6 +97,72 @@ func TestShareIsNotMounted(t *testing.T) {
 	must(t, os.MkdirAll(filepath.Join(m.Engine.Root, "volumes", "data", "meshd-share", "unreadable"), 0o700))
 	refused(t, "start with an unreadable note", start(), errdefs.ErrUnavailable)
 	wantRemote(true)
+}
+
+func TestOnlyKnownSharesAreShared(t *testing.T) {
+	for fsType, want := range map[string]bool{"fuse.sshfs": true, "fuse.mergerfs": false, "fuse.gocryptfs": false} {
+		dir, home := t.TempDir(), t.TempDir()
+		mountFUSE(t, dir, fsType)
+		if got := disk.NetworkPath(dir, disk.WasShare(home)) != ""; got != want {
+			t.Errorf("%s is shared: %v, want %v", fsType, got, want)
+		}
+		must(t, os.WriteFile(filepath.Join(home, "meshd-share"), []byte(dir), 0o600))
+		if disk.NetworkPath(dir, disk.WasShare(home)) == "" {
+			t.Errorf("%s is local, although an earlier version has used it as a share", fsType)
+		}
+	}
+}
+
+func TestShareOfAnotherNodeIsNotMounted(t *testing.T) {
+	m, dir := disktest.New(t), t.TempDir()
+	prepare := func() error {
+		return m.Node.Admit(t.Context(), []protocol.TaskVolume{{Name: "data", Share: dir}}, false)
+	}
+	refused(t, "first task without the share", prepare(), errdefs.ErrUnavailable)
+	mountShare(t, dir)
+	must(t, prepare())
+}
+
+// The steps are those of an owner. The task must wait exactly while another directory without files stands for one that had some.
+func TestDirectoryOfProject(t *testing.T) {
+	for steps, waits := range map[string]bool{
+		"replace": false, "remove": false, "fill replace": true, "fill remove": true, "fill replace fill": false, "fill empty": false,
+		"fill replace fill empty": false, "fill replace fill replace": true, "fill empty replace": false,
+		"fill replace fill reset": false, "fill reset replace": true, "fill replace release": false, "fill replace release replace": false,
+		"mount fill unmount": true, "mount fill unmount release mount fill unmount": true,
+	} {
+		m, ctx, dir := disktest.New(t), t.Context(), filepath.Join(t.TempDir(), "data")
+		spec := disk.Spec{
+			Labels: map[string]string{label.Directory: "./data"}, Options: map[string]string{"type": "none", "o": "bind", "device": dir},
+		}
+		must(t, errors.Join(os.Mkdir(dir, 0o755), m.Engine.CreateVolume(ctx, "data", spec)))
+		want := m.Node.Mark(ctx, "data")
+		for i, step := range strings.Fields(steps) {
+			away := fmt.Sprint(dir, i)
+			switch step {
+			case "fill":
+				must(t, os.WriteFile(dir+"/rows", nil, 0o600))
+			case "empty":
+				must(t, os.Remove(dir+"/rows"))
+			case "remove":
+				must(t, os.Rename(dir, away))
+			case "replace":
+				must(t, errors.Join(os.Rename(dir, away), os.Mkdir(dir, 0o755)))
+			case "mount":
+				must(t, errors.Join(os.Rename(dir, dir+".bare"), os.Mkdir(dir, 0o755)))
+			case "unmount":
+				must(t, errors.Join(os.Rename(dir, away), os.Rename(dir+".bare", dir)))
+			case "reset":
+				must(t, errors.Join(m.Engine.RemoveVolume(ctx, "data"), m.Engine.CreateVolume(ctx, "data", spec)))
+			case "release":
+				want = m.Node.Mark(ctx, "data")
+			}
+			must(t, errorOf(m.Node.Report(ctx, []protocol.Volume{{Name: "data"}})))
+		}
+		if err := m.Node.Admit(ctx, []protocol.TaskVolume{{Name: "data", Mark: want}}, true); (err != nil) != waits {
+			t.Errorf("after %q: got %v, want a wait: %v", steps, err, waits)
+		}
+	}
 }
 
 func TestDiskReturnsAfterAnInstall(t *testing.T) {

@@ -35,6 +35,8 @@ type Node struct {
 	wake *tick.Demand
 	// marking is held while a volume gets its first mark, or the disk its ID.
 	marking sync.Mutex
+	// remembering is held while the directory of a project is compared with the journal.
+	remembering sync.Mutex
 
 	mu   sync.Mutex
 	jobs map[string]*job

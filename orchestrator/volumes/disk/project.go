@@ -1,29 +1,105 @@
 package disk
 
 import (
+	"context"
+	"crypto/sha256"
+	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
-	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
-// usedFile has the identity with which the directory of a Compose project was last used. Builds and checkouts replace such directories all
-// the time, so another one counts as the same unless it has no files.
+// Restores, builds and checkouts replace the directories of a Compose project all the time. So such a directory keeps its mark, unless
+// it had files and another one without any has taken its place.
+
+// directory is what the node remembers of the directory of a project. It is in the journal, so that it outlasts the engine's data.
+type directory struct {
+	Path string
+	// Reported is the identity in its mark.
+	Reported string
+	// Filled is its real identity if it had files when it was last seen, or "".
+	Filled string `json:",omitempty"`
+}
+
+// usedFile is where versions up to e07b89ce keep directory.Reported.
 const usedFile = "meshd-directory"
 
-// noteUse writes usedFile if a volume is the directory of a project.
-func (v Volume) noteUse() {
+// remembered returns what is known of a volume. It returns false unless that is the directory of a project, and has been used.
+func (n *Node) remembered(v Volume) (directory, bool) {
+	if d, found := n.journal.read().Directories[v.Name]; found && d.Path == v.Options["device"] {
+		return d, true
+	}
+	text, err := os.ReadFile(filepath.Join(v.home, usedFile))
+	identity := mark.Mark(text).Directory()
+	return directory{v.Options["device"], identity, identity}, err == nil
+}
+
+// currentMark returns the mark of a volume, or "" if it has none. With use, a task starts on what is there.
+func (n *Node) currentMark(v Volume, use bool) mark.Mark {
+	found := v.mark()
 	if !v.bound() || v.Labels[label.Directory] == "" {
+		return found
+	}
+	n.remembering.Lock()
+	defer n.remembering.Unlock()
+	d, known := n.remembered(v)
+	identity, filled := found.Directory(), hasFiles(v.Dir)
+	lost := !filled && d.Filled != "" && d.Filled != identity
+	switch {
+	case identity == "" && (lost || !known), !known && !use:
+		return found
+	case !known:
+		d.Reported = identity
+	case lost: // the real identity may be an earlier one, such as that of a bare mount point
+		d.Reported = fmt.Sprintf("%.8x", sha256.Sum256([]byte(d.Reported)))
+	}
+	d.Filled = ""
+	if filled {
+		d.Filled = identity
+	}
+	if (use || !lost) && d != n.journal.read().Directories[v.Name] {
+		n.updateDirectories(func(all map[string]directory) map[string]directory { return with(all, v.Name, d) })
+	}
+	return v.storedMark() + "@" + mark.Mark(d.Reported)
+}
+
+func (n *Node) updateDirectories(change func(map[string]directory) map[string]directory) {
+	if n.journal.damage != nil {
 		return
 	}
-	file := filepath.Join(v.home, usedFile)
-	_, identity, exists := strings.Cut(string(v.mark()), "@")
-	if old, _ := os.ReadFile(file); exists && string(old) != "@"+identity {
-		_ = durable.WriteFile(file, []byte("@"+identity)) // without it, the check is only stricter
+	if err := n.journal.update(func(s *state) { s.Directories = change(s.Directories) }); err != nil {
+		n.cfg.Logger.Warn("cannot record the directory of a project", "error", err) // a node that is full still has to report
 	}
+}
+
+// forgetDirectories drops the directories that are gone together with their volumes.
+func (n *Node) forgetDirectories(volumes []protocol.Volume) {
+	gone := maps.Clone(n.journal.read().Directories)
+	for _, v := range volumes {
+		delete(gone, v.Name)
+	}
+	maps.DeleteFunc(gone, func(_ string, d directory) bool { return inode(d.Path) != 0 })
+	if names := slices.Collect(maps.Keys(gone)); len(names) > 0 {
+		n.updateDirectories(func(all map[string]directory) map[string]directory { return without(all, names...) })
+	}
+}
+
+// WasEmpty reports whether a volume is the directory of a project, and had no files when it was last seen.
+func (n *Node) WasEmpty(ctx context.Context, name string) bool {
+	v, err := n.locate(ctx, name)
+	if err != nil {
+		return false
+	}
+	n.currentMark(v, false) // it looks again
+	d, _ := n.remembered(v)
+	return d.Filled == "" && !hasFiles(v.Dir)
 }
 
 // hasFiles reports whether there is a file below a directory, other than hidden ones such as .gitkeep.

@@ -37,6 +37,12 @@ func (m Mark) In(inode uint64, born int64) Mark { return Mark(fmt.Sprintf("%s@%d
 // External reports whether m is a result of In.
 func (m Mark) External() bool { return strings.Contains(string(m), "@") }
 
+// Directory returns the identity that In has added to m, or "".
+func (m Mark) Directory() string {
+	_, identity, _ := strings.Cut(string(m), "@")
+	return identity
+}
+
 // Matches reports whether a volume with the mark found has the data that m stands for. A directory of the administrator outlives its
 // volume, so it decides alone. An empty m matches all marks.
 func (m Mark) Matches(found Mark) bool {

@@ -51,6 +51,11 @@ func (d *projectDeploy) apply(ctx context.Context, stack translate.Result) error
 // send applies the specs to a draft.
 func (d *projectDeploy) send(ctx context.Context, stack stacks.Specs, dryRun bool) (stacks.Result, error) {
 	o := stacks.Options{Prune: d.RemoveOrphans, Unsent: d.unsent(), Resolve: stacks.ResolveChanged, Login: d.login, DryRun: dryRun}
+	for name, n := range d.here.Networks {
+		if dryRun && !n.Shared {
+			o.Replaced = append(o.Replaced, name)
+		}
+	}
 	for name := range d.written.DisabledServices {
 		o.Spared = append(o.Spared, d.deployed[name].Name)
 	}

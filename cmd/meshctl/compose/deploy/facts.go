@@ -28,6 +28,8 @@ type facts struct {
 	deployed map[string]swarm.ServiceSpec
 	// stopped lists those of them that have ended and are not restarted. As in Compose, Up starts them again.
 	stopped []string
+	// running lists the images of those that have a running task.
+	running []string
 
 	// inherited has the images that Compose has run, and built those that were last built, by service.
 	inherited, built map[string]string
@@ -55,7 +57,7 @@ func (d *projectDeploy) gather(ctx context.Context) error {
 	builds := compose.DeployBuilds{
 		Stack: first.Specs, Existing: map[string]string{}, NoBuild: d.NoBuild, Quiet: d.Quiet, DryRun: d.DryRun, Prune: d.RemoveOrphans,
 	}
-	if err := cmp.Or(err, d.chooseBuilds(&builds)); err != nil {
+	if err := cmp.Or(err, d.chooseBuilds(ctx, &builds)); err != nil {
 		return d.files.Locate(err)
 	}
 	if d.pinned, err = d.files.BuildForDeploy(ctx, d.cli, d.written, builds); err != nil {
@@ -69,7 +71,7 @@ func (d *projectDeploy) gather(ctx context.Context) error {
 }
 
 // chooseBuilds decides which images are built. As in Compose, one that exists is built again only on request.
-func (d *facts) chooseBuilds(o *compose.DeployBuilds) error {
+func (d *projectDeploy) chooseBuilds(ctx context.Context, o *compose.DeployBuilds) error {
 	for _, name := range slices.Sorted(slices.Values(d.written.ServicesWithBuild())) {
 		s := d.written.Services[name]
 		tagged, _ := images.Tagged(d.imageName(s)) // the build reports an invalid name
@@ -77,7 +79,7 @@ func (d *facts) chooseBuilds(o *compose.DeployBuilds) error {
 		case d.Build, !d.NoBuild && s.PullPolicy == types.PullPolicyBuild:
 			o.Services = append(o.Services, name)
 		case s.Image != "" && d.pullsAlways(name):
-		case strings.HasPrefix(running, tagged+"@"):
+		case strings.HasPrefix(running, tagged+"@") && (d.NoBuild || d.hasImage(ctx, running)):
 			o.Existing[tagged] = running
 		case !d.NoBuild:
 			o.Services = append(o.Services, name)

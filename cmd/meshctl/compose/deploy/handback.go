@@ -2,13 +2,19 @@ package deploy
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
@@ -25,7 +31,7 @@ func HandBack(ctx context.Context, stack projects.Stack, discard bool) error {
 		if discard && slices.ContainsFunc(s.Containers, func(c project.Container) bool { return c.Running }) {
 			return fmt.Errorf("project %s runs under Docker Compose on node %s, with its volumes", stack.Name, s.Hostname)
 		}
-		if !s.Taken && (!discard || len(s.Containers) == 0) {
+		if !s.Taken && (!discard || !s.Ran) {
 			continue
 		}
 		copies, err := listVolumes(ctx, stack.CLI)
@@ -50,4 +56,20 @@ func HandBack(ctx context.Context, stack projects.Stack, discard bool) error {
 		}
 	}
 	return err
+}
+
+// WarnOfUndeclaredData names the volumes of databases in place that Compose would not give a new container, since no image declares them.
+func WarnOfUndeclaredData(stack projects.Stack, services []swarm.Service) {
+	for _, s := range services {
+		var image project.Image
+		if json.Unmarshal([]byte(s.Spec.Labels[label.ImageFacts]), &image) != nil || image.Data == "" || s.Spec.Labels[label.InPlace] == "" {
+			continue
+		}
+		for _, m := range s.Spec.TaskTemplate.ContainerSpec.Mounts {
+			if volume, kept := strings.CutSuffix(m.Source, translate.Slot); kept && !slices.Contains(image.Volumes, m.Target) {
+				fmt.Fprintln(stack.CLI.Err(), terminal.Printable(fmt.Sprintf("Warning: Docker Compose may start %s without its data. "+
+					"Before you go back to it, mount the external volume %s1 at %s", stacks.ShortName(stack.Name, s.Spec), volume, m.Target)))
+			}
+		}
+	}
 }

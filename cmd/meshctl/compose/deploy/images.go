@@ -45,13 +45,13 @@ func (d *facts) composeImage(s types.ServiceConfig) string {
 	return cmp.Or(s.Image, d.written.Name+"-"+s.Name)
 }
 
-// inheritImages gives new services the images that Compose has on the node. The same tag may be a later version in the registry, which
-// would convert the data.
+// inheritImages gives new services in place the images that the node has, as Compose would. The same tag may be a later version in the
+// registry, which would convert the data.
 func (d *projectDeploy) inheritImages(ctx context.Context) error {
 	d.inherited = map[string]string{}
 	for name, s := range d.written.Services {
 		tag, err := images.Tagged(d.imageName(s))
-		if err != nil || d.Node == "" || !d.here.Ran || d.here.Taken && len(d.here.Containers) == 0 || d.runningImage(name) != "" || d.pullsAlways(name) {
+		if err != nil || d.Node == "" || d.here.Taken && len(d.here.Containers) == 0 || d.runningImage(name) != "" || d.pullsAlways(name) {
 			continue
 		}
 		local, _ := d.cli.Client().ImageInspect(ctx, d.composeImage(s)) // it need not exist
@@ -66,7 +66,7 @@ func (d *projectDeploy) inheritImages(ctx context.Context) error {
 		}
 		refs, err := images.Pin(ctx, d.cli, report.PinRequest{Images: map[string]string{tag: id}, DryRun: true})
 		if err != nil {
-			return fmt.Errorf("service %s cannot keep the image that Compose has run: %w; add --pull always to take the newest one", name, err)
+			return fmt.Errorf(`service %s cannot keep the image that Compose has run: %w; run "docker compose up -d %[1]s" first`, name, err)
 		}
 		d.inherited[name] = refs[tag]
 	}
@@ -96,6 +96,9 @@ func (d *projectDeploy) describeImages(ctx context.Context, stack stacks.Specs) 
 		found, err := d.describe(ctx, name, req)
 		switch image.Ref = req.Ref; {
 		case err == nil:
+			if c := d.deployedContainer(name); c.Image == req.Ref && label.InProject(c) { // a new mount would hide the data of its tasks
+				found.Data = image.Data
+			}
 			image = found
 		case ctx.Err() != nil:
 			return err
@@ -138,11 +141,25 @@ func (d *projectDeploy) describe(ctx context.Context, name string, req project.I
 		err = ask(ctx, d.cli, project.CallImage, req, &image)
 	}
 	if err != nil && d.runningImage(name) == req.Ref {
-		if c, _ := firstContainer(ctx, d.cli, d.written.Name+"_"+name); c.Config != nil {
+		if c, _ := firstContainer(ctx, d.cli, stacks.ServiceName(d.written.Name, name)); c.Config != nil {
 			return project.ImageOf(req.Ref, &container.Config{Volumes: c.Config.Volumes}), nil
 		}
 	}
 	return image, err
+}
+
+// hasImage reports whether a task runs an image, or the manager can get it. A prune may have removed all copies.
+func (d *projectDeploy) hasImage(ctx context.Context, ref string) bool {
+	if slices.Contains(d.running, ref) {
+		return true
+	}
+	auth, _ := d.login(ref) // the deploy reports the error
+	req := project.ImageRequest{Project: d.written.Name, Ref: ref, Auth: auth}
+	if err := ask(ctx, d.cli, project.CallImage, req, nil); unavailable(err) || !errdefs.IsNotFound(err) {
+		return true
+	}
+	req.Pull = true
+	return ask(ctx, d.cli, project.CallImage, req, nil) == nil
 }
 
 // revealsVolumes reports whether the new tasks show a VOLUME that was unknown before they ran. A second deploy then keeps it.
@@ -151,7 +168,7 @@ func (d *projectDeploy) revealsVolumes(ctx context.Context) bool {
 		if d.runningImage(name) == d.Images[name].Ref {
 			return false
 		}
-		c, err := firstContainer(ctx, d.cli, d.written.Name+"_"+name)
+		c, err := firstContainer(ctx, d.cli, stacks.ServiceName(d.written.Name, name))
 		if err != nil {
 			fmt.Fprintln(d.cli.Err(), terminal.Printable(fmt.Sprintf(`Warning: cannot tell whether the image of service %s has a VOLUME, `+
 				`whose data a restart would lose; run "up" again: %v`, name, err)))

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -63,7 +61,7 @@ func listVolumes(ctx context.Context, cli command.Cli) (all []report.Volume, err
 	return slices.DeleteFunc(all, func(v report.Volume) bool { return v.Released || v.Invalid }), err
 }
 
-// locate decides whether the project is sent or runs in place. A project keeps its mode, also after "down" if it has left data.
+// locate decides whether the project is sent or runs in place. A project keeps its mode, also after "down".
 func (d *projectDeploy) locate(ctx context.Context, p *types.Project) (err error) {
 	nodes, nodesErr := d.cli.Client().NodeList(ctx, client.NodeListOptions{})
 	if d.volumes, err = listVolumes(ctx, d.cli); err != nil || nodesErr != nil {
@@ -120,12 +118,13 @@ func (d *projectDeploy) chooseMode(ctx context.Context, p *types.Project, node, 
 	case asked && d.here.NodeID == "":
 		return errors.New("a project runs in place only if an admin starts it on a node with a current meshd, in a directory of that node")
 	case asked:
-	case node != "" && (d.here.NodeID != node || dir != "" && !sameFile(dir, p.WorkingDir)):
+	case node != "" && (d.here.NodeID != node || dir != "" && !project.SameSource(dir, p.WorkingDir)):
 		return fmt.Errorf("project %s runs in place in %s on node %s: run this command there, as an admin. If you have moved the directory with its data, add --in-place",
 			p.Name, cmp.Or(dir, "a directory"), d.hostname(node))
 	case node == "" && (d.here.NodeID == "" || !d.needsPlace(p)):
 		return nil
 	}
+	d.Empty = d.here.Empty
 	d.Node, d.Shared = d.here.NodeID, map[string]project.Network{}
 	borrowed, err := d.cli.Client().NetworkList(ctx, client.NetworkListOptions{Filters: client.Filters{}.Add("label", convert.LabelNamespace+"="+p.Name)})
 	for _, n := range p.Networks {
@@ -136,7 +135,7 @@ func (d *projectDeploy) chooseMode(ctx context.Context, p *types.Project, node, 
 	return cmp.Or(err, d.checkContainers())
 }
 
-// needsPlace reports whether Compose has run the project on this node, or it uses something here that cannot be sent.
+// needsPlace reports whether the project has run in its directory on this node, or it uses something here that cannot be sent.
 func (d *projectDeploy) needsPlace(p *types.Project) bool {
 	for _, n := range p.Networks {
 		if d.here.Networks[n.Name].Shared {
@@ -155,7 +154,8 @@ func (d *projectDeploy) storedPlace() (node, dir string) {
 			return node, dir
 		}
 	}
-	if i := slices.IndexFunc(d.volumes, func(v report.Volume) bool { return translate.IsInPlace(d.written.Name, v.Name) }); i >= 0 && len(d.deployed) == 0 {
+	isDirectory := func(v report.Volume) bool { return project.IsDirectory(d.written.Name, v.Name) }
+	if i := slices.IndexFunc(d.volumes, isDirectory); i >= 0 && len(d.deployed) == 0 {
 		node = d.volumes[i].NodeID
 	}
 	return node, ""
@@ -170,12 +170,6 @@ func (d *projectDeploy) sentData(p *types.Project) string {
 		}
 	}
 	return ""
-}
-
-func sameFile(a, b string) bool {
-	x, errA := os.Stat(a)
-	y, errB := os.Stat(b)
-	return filepath.Clean(a) == filepath.Clean(b) || errA == nil && errB == nil && os.SameFile(x, y)
 }
 
 func (s site) hostname(node string) string {

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/images"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // A service keeps the digest of its image, and a node pulls that when it gets a task. So Pull notes which of the deployed images are
@@ -47,7 +48,7 @@ func (o *Project) Pull(ctx context.Context, cli command.Cli, services []string, 
 		}
 		ref, err := lookUp(ctx, cli, s.Image)
 		if err == nil {
-			err = replaceLocal(ctx, cli, s.Image, ref)
+			err = replaceLocal(ctx, cli, s.Image, ref, d.deployed[name].Labels[label.InPlace] != "")
 		}
 		switch {
 		case err != nil && (s.Build != nil || pull.IgnoreFailures):
@@ -92,11 +93,12 @@ func lookUp(ctx context.Context, cli command.Cli, image string) (string, error) 
 }
 
 // replaceLocal pulls an image if the manager's engine has an older one under its tag. After "down", a project in place starts with that.
-func replaceLocal(ctx context.Context, cli command.Cli, image, ref string) error {
+// For a service in place it also pulls a missing tag, which "down" would give to the old image.
+func replaceLocal(ctx context.Context, cli command.Cli, image, ref string, inPlace bool) error {
 	_, digest, _ := strings.Cut(ref, "@")
 	local, _ := cli.Client().ImageInspect(ctx, image)  // it need not exist, and deployers do not see it
 	own, _ := compose.Pinned(ctx, cli.Client(), image) // likewise
-	if local.ID == "" || local.ID == digest || own == ref || strings.Contains(strings.Join(local.RepoDigests, " "), digest) {
+	if local.ID == "" && !inPlace || local.ID == digest || own == ref || strings.Contains(strings.Join(local.RepoDigests, " "), digest) {
 		return nil
 	}
 	auth, _ := command.RetrieveAuthTokenFromImage(cli.ConfigFile(), image) // the lookup has used it

@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/projects"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
 // rendering is a project with its specs, for commands that use only a part of them.
@@ -28,7 +29,9 @@ type rendering struct {
 // CurrentFiles returns what gives one of services the current content of the files that were sent with it, and no other change
 // of the project. It returns nil if there is nothing to send.
 func (o *Project) CurrentFiles(ctx context.Context, cli command.Cli, services []swarm.Service) (*projects.Files, error) {
-	services = slices.DeleteFunc(slices.Clone(services), func(s swarm.Service) bool { return len(stacks.FilesOf(s.Spec.TaskTemplate.ContainerSpec)) == 0 })
+	services = slices.DeleteFunc(slices.Clone(services), func(s swarm.Service) bool {
+		return len(stacks.FilesOf(s.Spec.TaskTemplate.ContainerSpec)) == 0
+	})
 	if len(services) == 0 {
 		return nil, nil
 	}
@@ -43,7 +46,7 @@ func (o *Project) CurrentFiles(ctx context.Context, cli command.Cli, services []
 	}
 	var names []string
 	for name := range p.AllServices() {
-		if slices.ContainsFunc(services, func(s swarm.Service) bool { return s.Spec.Name == p.Name+"_"+name }) {
+		if slices.ContainsFunc(services, func(s swarm.Service) bool { return s.Spec.Name == stacks.ServiceName(p.Name, name) }) {
 			names = append(names, name)
 		}
 	}
@@ -59,14 +62,15 @@ func (o *Project) refresher(ctx context.Context, cli command.Cli, names []string
 		return nil, err
 	}
 	var dir string
-	if d.Node, dir = d.storedPlace(); dir != "" && !sameFile(dir, d.loaded.WorkingDir) {
+	if d.Node, dir = d.storedPlace(); dir != "" && !project.SameSource(dir, d.loaded.WorkingDir) {
 		fmt.Fprintf(cli.Err(), "Warning: secrets and configs keep their deployed content, because the project runs in place in %q\n", dir)
 		return nil, nil
 	}
 	stack, err := d.convert(d.loaded)
 	r, err := &rendering{d, stack.Specs}, o.Locate(err)
+	isSent := func(f stacks.File) bool { return r.stack.Objects[f.Object].Name != "" }
 	for _, spec := range d.deployed { // a changed file replaces the tasks of all that mount it
-		if err == nil && slices.ContainsFunc(stacks.FilesOf(spec.TaskTemplate.ContainerSpec), func(f stacks.File) bool { return r.stack.Objects[f.Object].Name != "" }) {
+		if err == nil && slices.ContainsFunc(stacks.FilesOf(spec.TaskTemplate.ContainerSpec), isSent) {
 			err = CheckKept(ctx, cli, []swarm.Service{{ID: spec.Name, Spec: spec}})
 		}
 	}

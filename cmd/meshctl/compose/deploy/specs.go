@@ -71,7 +71,8 @@ func (d *facts) complete(stack *translate.Result, name string) error {
 		return err
 	}
 	forced := d.ForceRecreate && (len(d.Services) == 0 || slices.Contains(d.Services, name))
-	s.Recreate = old.Name != "" && (forced || slices.Contains(d.stopped, name) || rebinds(old, s.ServiceSpec))
+	replaced := d.Node != "" && !d.beside && slices.Contains(d.here.Replaced, name)
+	s.Recreate = old.Name != "" && (forced || replaced || slices.Contains(d.stopped, name) || rebinds(old, s.ServiceSpec))
 	c := s.TaskTemplate.ContainerSpec
 	c.Image = image.Ref
 	if d.oldManager && !label.InProject(old.TaskTemplate.ContainerSpec) { // it would refuse these labels from a deployer
@@ -97,7 +98,8 @@ func (d *facts) claimsName(service string) bool {
 	return name != "" && name != old.Labels[label.ContainerName] && !strings.HasPrefix(name+"-", d.written.Name+"-")
 }
 
-// rebinds reports whether a service in place gets other ports in mode host, or other addresses for them. The engine needs a new container for that.
+// rebinds reports whether a service in place gets other ports in mode host, or other addresses for them. The engine needs a new
+// container for that.
 func rebinds(old, next swarm.ServiceSpec) bool {
 	return next.Labels[label.InPlace] != "" && slices.ContainsFunc(next.EndpointSpec.Ports, func(p swarm.PortConfig) bool {
 		was, _ := publish.List(old.Labels, p.PublishedPort)

@@ -4,7 +4,7 @@
 //
 // Up has four steps. It loads the project, gathers facts (facts.go, with mode.go and images.go), translates both to specs (specs.go, with
 // place.go), and applies these (apply.go). The last step keeps the data of running tasks (adopt.go) and of Docker Compose's containers
-// (takeover.go). handback.go is the way back.
+// (takeover.go, with move.go). handback.go is the way back.
 package deploy
 
 import (
@@ -25,6 +25,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose"
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -112,8 +113,11 @@ func (d *projectDeploy) choose(ctx context.Context, api client.APIClient, p *typ
 	list, err := api.ServiceList(ctx, client.ServiceListOptions{Status: true, Filters: client.Filters{}.Add("label", convert.LabelNamespace+"="+p.Name)})
 	d.deployed = map[string]swarm.ServiceSpec{}
 	for _, s := range list.Items {
-		name := d.local(s.Spec.Name)
+		name := stacks.ShortName(p.Name, s.Spec)
 		d.deployed[name] = s.Spec
+		if s.ServiceStatus != nil && s.ServiceStatus.RunningTasks > 0 {
+			d.running = append(d.running, s.Spec.TaskTemplate.ContainerSpec.Image)
+		}
 		if ended, err := hasStopped(ctx, api, s); err != nil {
 			return err
 		} else if ended || stopped.Is(&s.Spec) {
@@ -139,6 +143,11 @@ func hasStopped(ctx context.Context, api client.APIClient, s swarm.Service) (boo
 
 // local returns the name that a service has in the project.
 func (d *facts) local(name string) string {
+	for short := range d.written.AllServices() {
+		if stacks.ServiceName(d.written.Name, short) == name {
+			return short
+		}
+	}
 	return strings.TrimPrefix(name, d.written.Name+"_")
 }
 

@@ -79,7 +79,8 @@ func selectorOf(text string) (string, error) {
 	}
 }
 
-var errNeedsNumber = errors.New("the address of a port without a published number would apply to the service's other ports and routes too; " +
+var errNeedsNumber = errors.New("the address of a port without a published number would apply to " +
+	"the service's other ports and routes too; " +
 	"add a number, as in 127.0.0.1:8080:80")
 
 // restrictPort sets the label for one of the ports in lists.

@@ -1,12 +1,16 @@
 package translate
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/mount"
+
+	facts "github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/orchestrator/volumes/database"
 )
 
 // Slot stands for the number of a replica in the name of a volume or a host.
@@ -88,15 +92,45 @@ func (p *project) inheritVolumes() {
 	})
 }
 
-// imageVolumes mounts a volume at each VOLUME of the image that has no mount.
+// imageVolumes mounts a volume at each VOLUME of the image that has no mount. The directory of its database counts as one.
 func (s *service) imageVolumes() {
-	for _, target := range s.p.known.Images[s.Name].Volumes {
+	image := s.p.known.Images[s.Name]
+	targets := image.Volumes
+	if dir := DataDirectory(image, s.ServiceConfig); dir != "" && !s.mountedAround(dir) {
+		targets = append(slices.Clip(targets), dir)
+	}
+	for _, target := range targets {
 		if !s.mounted(target) && !strings.HasSuffix(s.deploy().Mode, "-job") {
 			name := s.p.known.KeptVolume(s.p.Project, s.ServiceConfig, target)
 			s.Volumes = append(s.Volumes, types.ServiceVolumeConfig{Type: types.VolumeTypeVolume, Source: s.p.declare(name), Target: target})
 			s.note("image", "each replica keeps its VOLUME %s, and stays with it; the first has the volume %s", target, strings.Replace(name, Slot, "1", 1))
 		}
 	}
+	if len(image.Server) > 0 && database.Named(image.Server[0]) != "" && len(s.Tmpfs) == 0 && !slices.ContainsFunc(s.Volumes, mayHaveData) {
+		s.note("image", "the database has no volume, so a restart LOSES its data: make a dump, and mount a volume or a tmpfs")
+	}
+}
+
+func mayHaveData(v types.ServiceVolumeConfig) bool {
+	return !v.ReadOnly && !fileName.MatchString(v.Target)
+}
+
+// DataDirectory returns where the database of a service has its data if its image declares no VOLUME for that. Otherwise it returns "".
+func DataDirectory(image facts.Image, s types.ServiceConfig) string {
+	c := database.Container{WorkingDir: cmp.Or(s.WorkingDir, image.Data), Cmd: s.Command, Env: []string{"PGDATA=" + image.Data}}
+	c.Env = append(c.Env, s.Environment.ToMapping().Values()...)
+	if len(c.Cmd) == 0 || strings.HasPrefix(c.Cmd[0], "-") {
+		c.Cmd = slices.Concat(image.Server[:min(1, len(image.Server))], c.Cmd)
+	}
+	if dir := c.Server().Dir; image.Data != "" && dir != "" && dir != "/" {
+		return dir
+	}
+	return image.Data
+}
+
+// mountedAround reports whether the service has something at a directory or above it.
+func (s *service) mountedAround(dir string) bool {
+	return dir != "/" && (s.mounted(dir) || s.mountedAround(path.Dir(dir)))
 }
 
 // inherit adds the mounts of other services. The loader has refused cycles.

@@ -13,16 +13,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	facts "github.com/meshd/meshd/orchestrator/protocol/project"
 )
-
-// inPlacePrefix begins the key of a volume that is bound to a directory of a project in place. Tasks use the directory itself. The volume
-// gives it what all volumes have: one writer, backups, and a mark that shows when its data is missing.
-const inPlacePrefix = "in-place-"
-
-// IsInPlace reports whether a volume is bound to a directory of a project in place.
-func IsInPlace(project, volume string) bool {
-	return strings.HasPrefix(volume, project+"_"+inPlacePrefix)
-}
 
 // SentVolumes returns the volumes that may stand for the relative paths of a project that is sent, with these paths.
 func SentVolumes(loaded *types.Project) map[string]string {
@@ -45,7 +37,7 @@ func (s *service) stayInPlace() {
 	d := s.deploy()
 	d.Labels = d.Labels.Add(label.InPlace, s.p.known.Node+":"+s.p.WorkingDir)
 	unplaced := len(d.Placement.Constraints) == 0 && !strings.HasPrefix(d.Mode, "global") && d.Labels[label.Volume] != "anywhere"
-	ofMachine := s.Networks["mode-host"] != nil || len(s.Devices)+len(traefikKeys(s.ServiceConfig)) > 0 ||
+	ofMachine := s.Networks["mode-host"] != nil || len(s.Devices)+len(traefikKeys(s.ServiceConfig)) > 0 || callsHost(s.ServiceConfig) ||
 		hasPath(s.ServiceConfig) || slices.ContainsFunc(s.p.written, func(o types.ServiceConfig) bool { return hasPath(o) && feeds(s.ServiceConfig, o) })
 	if slices.ContainsFunc(s.Volumes, s.p.isLocal) || s.borrows() || unplaced && ofMachine {
 		d.Placement.Constraints = append(d.Placement.Constraints, "node.id=="+s.p.known.Node)
@@ -57,11 +49,17 @@ func (s *service) stayInPlace() {
 	}
 }
 
+// callsHost reports whether a service has a name for the machine that runs it.
+func callsHost(s types.ServiceConfig) bool {
+	return slices.ContainsFunc(s.ExtraHosts.AsList("="), func(entry string) bool { return strings.HasSuffix(entry, "=host-gateway") })
+}
+
 func hasPath(s types.ServiceConfig) bool {
 	return slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return v.Type == types.VolumeTypeBind })
 }
 
-// inPlace translates the mount of a path of this machine, which is the node of the project.
+// inPlace translates the mount of a path of this machine, which is the node of the project. A writable directory also becomes a volume,
+// which the task does not mount. That gives it what all volumes have: one writer, backups, and a mark that shows when its data is missing.
 func (s *service) inPlace(key string, v types.ServiceVolumeConfig) {
 	source := filepath.Clean(v.Source)
 	switch info, err := s.p.disk.Stat(source); {
@@ -75,18 +73,21 @@ func (s *service) inPlace(key string, v types.ServiceVolumeConfig) {
 	if !s.p.isLocal(v) && strings.HasPrefix(source, "/tmp/") { // it is meant to vanish
 		return
 	}
-	family := inPlacePrefix + s.p.nameFor(s.p.shown(source)) + "-"
+	family := facts.DirectoryPrefix + s.p.nameFor(s.p.shown(source)) + "-"
 	name := fmt.Sprintf("%s%.4x", family, sha256.Sum256([]byte(s.p.disk.resolve(source))))
 	if !v.ReadOnly && !slices.Contains(s.p.known.Volumes[s.p.Name+"_"+name], s.p.known.Node) && s.p.disk.isEmpty(source) {
 		for other, nodes := range s.p.known.Volumes {
-			if strings.HasPrefix(other, s.p.Name+"_"+family) && len(nodes) > 0 {
+			hash, sibling := strings.CutPrefix(other, s.p.Name+"_"+family)
+			oldCopy := strings.Contains(hash, ".") // a restore has set it aside
+			if sibling && !oldCopy && len(nodes) > 0 && !slices.Contains(s.p.known.Empty, other) {
 				s.refuse(key, "%s is empty here, and the project has used another directory for it: bring its data here, or give that up with `meshctl volume rm %s`", s.p.shown(source), other)
 			}
 		}
 	}
 	if target := "/dev/.mesh-" + name; !v.ReadOnly && !s.mounted(target) {
 		add(&s.p.Volumes, name, types.VolumeConfig{
-			Labels: types.Labels{label.Directory: s.p.shown(source)}, Driver: "local", DriverOpts: types.Options{"type": "none", "o": "bind", "device": s.p.disk.resolve(source)},
+			Labels: types.Labels{label.Directory: s.p.shown(source)}, Driver: "local",
+			DriverOpts: types.Options{"type": "none", "o": "bind", "device": s.p.disk.resolve(source)},
 		})
 		s.Volumes = append(s.Volumes, types.ServiceVolumeConfig{Type: types.VolumeTypeVolume, Source: name, Target: target, Volume: &types.ServiceVolumeVolume{NoCopy: true}})
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -47,8 +48,10 @@ func (p *project) aliases() {
 			p.alias(s.Name, key, s.Hostname)
 		}
 		s.ContainerName = ""
-		if strings.Contains(s.Name, ".") {
-			p.refuse("services."+s.Name, "the name of a service cannot have a dot: rename it, and add `hostname: %s` to keep its DNS name", s.Name)
+		for _, other := range p.written {
+			if name := stacks.ServiceName(p.Name, s.Name); other.Name < s.Name && stacks.ServiceName(p.Name, other.Name) == name {
+				p.refuse("services."+s.Name, "it would have the same name in the cluster as %s, which is %s: rename one", other.Name, name)
+			}
 		}
 	})
 	p.each(func(s *service) {

@@ -82,7 +82,7 @@ func (s *service) identity() {
 // Hostname returns the template for the default host names of a service. It must never change.
 func Hostname(project, service string) string {
 	const room = 63 - len("-") - 25 // the slot of a global service is the ID of its node
-	return fmt.Sprintf("%.*s-%s", room, strings.ReplaceAll(project+"-"+service, "_", "-"), Slot)
+	return fmt.Sprintf("%.*s-%s", room, strings.NewReplacer("_", "-", ".", "-").Replace(project+"-"+service), Slot)
 }
 
 // process translates how the program of a service runs.

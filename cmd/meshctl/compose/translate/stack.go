@@ -8,6 +8,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
@@ -67,6 +68,7 @@ func Project(loaded *types.Project, chosen []string, known Facts) (Result, error
 
 // finish adds what no key of a stack can express.
 func (s *service) finish(spec *stacks.Service) {
+	s.rename(&spec.ServiceSpec)
 	c := spec.TaskTemplate.ContainerSpec
 	c.Privileges.SELinuxContext = s.selinux
 	for i, m := range c.Mounts {
@@ -78,6 +80,19 @@ func (s *service) finish(spec *stacks.Service) {
 	s.trustHealth(&spec.ServiceSpec)
 	if s.p.known.Node != "" {
 		spec.BoundOnHost = false // the node passes these addresses on to its engine
+	}
+}
+
+// rename replaces the names of a service and its dependencies that the cluster would refuse. Its aliases keep the written name.
+func (s *service) rename(spec *swarm.ServiceSpec) {
+	spec.Name = stacks.ServiceName(s.p.Name, s.Name)
+	entries := strings.Split(spec.Labels[label.After], ",")
+	for i, entry := range entries {
+		name, _, _ := strings.Cut(entry, ":")
+		if full := stacks.ServiceName(s.p.Name, name); s.DependsOn[name].Condition != "" && full != s.p.Name+"_"+name {
+			entries[i] = full + entry[len(name):]
+			spec.Labels[label.After] = strings.Join(entries, ",")
+		}
 	}
 }
 

@@ -41,6 +41,8 @@ type Facts struct {
 	Shared map[string]facts.Network
 	// Volumes has the IDs of the nodes with a copy of each volume. One that is deployed may have none yet.
 	Volumes map[string][]string
+	// Empty lists the volumes for directories in place that had no files.
+	Empty []string
 	// Images has what the images declare, by service.
 	Images map[string]facts.Image
 	// Hostnames has the names that services keep from earlier containers.

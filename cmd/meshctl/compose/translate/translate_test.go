@@ -59,6 +59,7 @@ func TestKeys(t *testing.T) {
 	dir := projectFiles(t)
 	t.Setenv("HOME", dir)
 	redis := Facts{Images: map[string]facts.Image{"a": {Volumes: []string{"/data"}, Server: []string{"redis-server"}}}}
+	redis8 := Facts{Images: map[string]facts.Image{"a": {Data: "/data", Server: []string{"redis-server"}}}}
 	inPlace := Facts{Node: "n1", Shared: map[string]facts.Network{"proxy": {Shared: true}}}
 	earlier := Facts{Volumes: map[string][]string{"p_" + anonymousVolume(&types.Project{Name: "p"}, "a", "/anon"): nil}}
 	for _, c := range []struct {
@@ -90,7 +91,14 @@ func TestKeys(t *testing.T) {
 		{known: earlier, a: "volumes: [/anon]", b: "volumes_from: [a:ro]", want: `source:a-anon.*source:a-anon-\w+,target:/anon,read_only:true`},
 		{a: "secrets: [s]", top: "secrets: {s: {file: conf/sub/empty}}", want: `empty-\w+,target:/run/secrets/s`, not: "source:s"},
 		{a: "container_name: one, hostname: two", b: "links: [a:three]", want: `aliases:.one,two,three`, not: "restart:true"},
-		{top: " c.test: {image: i}", want: `refused services.c.test: .*hostname: c.test`},
+		{top: " c.test: {image: i}", want: `hostname:p-c-test-`, not: "refused"},
+		{top: " c.test: {image: i}\n c--test: {image: i}", want: `refused services.c.test: .*same name`},
+		{known: redis8, want: `name:p_a.data-bd47413b-{{.Task.Slot}}`, not: "LOSES"},
+		{known: redis8, a: "command: --dir /srv/db", want: "name:p_a.srv-db-", not: "a.data"},
+		{known: redis8, a: "volumes: [/srv:/data]", not: "a.data|LOSES"},
+		{known: Facts{Images: map[string]facts.Image{"a": {Data: "/srv/pg/data"}}}, a: "volumes: [/srv:/srv/pg]", not: "a.srv-pg"},
+		{known: Facts{Images: map[string]facts.Image{"a": {Server: []string{"redis-server"}}}}, want: "a.image .*LOSES"},
+		{known: inPlace, a: "extra_hosts: ['host.docker.internal:host-gateway']", want: "node.id==n1"},
 		{a: "links: [b:x], hostname: x", want: `refused services.a.links.0`},
 		{a: `restart: "no", shm_size: 1m`, want: `mesh.once:true.*/dev/shm:size=1048576`},
 		{a: `restart: "no", expose: [80]`, want: `condition:none`, not: `expose:\[|mesh.once`},

@@ -1,9 +1,11 @@
 package containerspec
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
@@ -35,6 +37,18 @@ func (p *Plan) forProject(t agent.Task) {
 			p.Create.HostConfig.PortBindings[port] = withAddresses(bindings, t.Service.Labels)
 		}
 	}
+}
+
+// separateDirectories moves the volumes for directories in place from the container's mounts to Directories.
+func (p *Plan) separateDirectories() {
+	h := p.Create.HostConfig
+	h.Mounts = slices.DeleteFunc(slices.Clone(h.Mounts), func(m mount.Mount) bool {
+		is := m.Type == mount.TypeVolume && strings.HasPrefix(m.Target, label.InPlaceTarget)
+		if is {
+			p.Directories = append(p.Directories, m)
+		}
+		return is
+	})
 }
 
 // withAddresses applies label.Publish to ports that the engine publishes.

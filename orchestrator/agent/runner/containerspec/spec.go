@@ -35,6 +35,8 @@ type Plan struct {
 	Connect []Connection
 	// LogLimit is as in protocol.Assignment.
 	LogLimit int64
+	// Directories are the volumes that the engine has to know, but must not mount; see label.InPlaceTarget.
+	Directories []mount.Mount
 }
 
 // For returns the plan for a task's container.
@@ -63,6 +65,7 @@ func For(t agent.Task) (Plan, error) {
 		return Plan{}, err
 	}
 	p.forProject(t)
+	p.separateDirectories()
 	return p, nil
 }
 

@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -148,23 +147,7 @@ func (l *Launcher) Start(ctx context.Context, s Spec) (_ *Container, err error) 
 
 // ImportEmpty creates an empty image, so that no registry is needed.
 func (l *Launcher) ImportEmpty(ctx context.Context, name string) error {
-	progress, err := l.Engine.API().ImageImport(ctx, client.ImageImportSource{Source: bytes.NewReader(make([]byte, emptyArchive)), SourceName: "-"}, name,
-		client.ImageImportOptions{Changes: []string{"LABEL " + Label + "=" + name}})
-	if err != nil {
-		return err
-	}
-	defer progress.Close()
-	for dec := json.NewDecoder(progress); ; {
-		var line struct{ Error string }
-		switch err := dec.Decode(&line); {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
-			return err
-		case line.Error != "":
-			return errors.New(line.Error)
-		}
-	}
+	return l.Engine.Import(ctx, bytes.NewReader(make([]byte, emptyArchive)), name, "LABEL "+Label+"="+name)
 }
 
 // helperEndpoint returns the engine's name of a network, and the settings of a helper there.

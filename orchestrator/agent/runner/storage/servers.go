@@ -75,7 +75,7 @@ func (st *Store) observed(id string, s database.Server) database.Server {
 func (st *Store) sourcesOf(ctx context.Context, m container.MountPoint) (local, shared string, err error) {
 	switch {
 	case m.RW && m.Type == mount.TypeBind:
-		return m.Source, disk.NetworkPath(m.Source), nil
+		return m.Source, disk.NetworkPath(m.Source, true), nil // nothing keeps its task on one node
 	case !m.RW || m.Type != mount.TypeVolume || volumes.Anonymous(m.Name):
 		return "", "", nil
 	}
@@ -89,7 +89,7 @@ func (st *Store) sourcesOf(ctx context.Context, m container.MountPoint) (local, 
 	case disk.IsNetwork(v.Options):
 		return m.Source, addr + device, err
 	case strings.Contains(v.Options["o"], "bind"):
-		return device, disk.NetworkPath(device), err
+		return device, disk.NetworkPath(device, disk.WasShare(path.Dir(v.Mountpoint))), err
 	}
 	return m.Source, "", err
 }
@@ -101,7 +101,7 @@ func (st *Store) onOwnDisk(ctx context.Context, m container.MountPoint, pid int)
 	}
 	v, err := st.InspectVolume(ctx, m.Name)
 	return err == nil && v.Scope != "global" && slices.ContainsFunc(writableMounts(pid), func(at *mountinfo.Info) bool {
-		return at.Mountpoint == m.Destination && at.FSType != "fuse" && !disk.IsNetwork(map[string]string{"type": at.FSType})
+		return at.Mountpoint == m.Destination && at.FSType != "fuse" && !disk.MayBeShare(at.FSType)
 	})
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
@@ -79,8 +80,9 @@ func TestOnlyProjectsKeepDataInMemory(t *testing.T) {
 			Driver: "local", Labels: map[string]string{label.Directory: written},
 			Options: map[string]string{"type": "none", "o": "bind", "device": "/dev/shm/db"},
 		}
-		if got := onOwnDisk(v); got != want {
-			t.Errorf("the directory %q is guarded: %v, want %v", written, got, want)
+		var got protocol.Volume
+		if describeStorage(&got, v); got.Remote == want {
+			t.Errorf("the directory %q is guarded: %v, want %v", written, !got.Remote, want)
 		}
 	}
 }

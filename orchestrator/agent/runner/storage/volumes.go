@@ -61,7 +61,7 @@ func (st *Store) Volumes(ctx context.Context) ([]protocol.Volume, <-chan struct{
 	var out []protocol.Volume
 	for _, v := range list.Items {
 		if named := (protocol.Volume{Name: v.Name}); named.Valid() && !volumes.Anonymous(v.Name) {
-			named.Remote = !onOwnDisk(v)
+			describeStorage(&named, v)
 			if v.Driver == "local" || len(v.Options) > 0 { // the engine lacks the options of a plugin's volume that another node created
 				named.Options = volumes.Checksum(v.Driver, v.Options)
 			}
@@ -71,22 +71,18 @@ func (st *Store) Volumes(ctx context.Context) ([]protocol.Volume, <-chan struct{
 	return out, st.Changed, nil
 }
 
-// onOwnDisk reports whether the data of a volume is on this node's own disk. A volume may be bound to a directory on a network file system.
-// Its type comes from the table of mounts, because statfs hangs if the server is down.
-func onOwnDisk(v volume.Volume) bool {
-	if !volumes.OnOwnDisk(v.Driver, v.Options) {
-		return false
+// describeStorage says where the data of a volume is. A volume may be bound to a directory on a network file system. Its type comes from
+// the table of mounts, because statfs hangs if the server is down.
+func describeStorage(out *protocol.Volume, v volume.Volume) {
+	out.Remote = !volumes.OnOwnDisk(v.Driver, v.Options)
+	if out.Remote || !strings.Contains(v.Options["o"], "bind") {
+		return
 	}
-	dir := v.Options["device"]
-	if !strings.Contains(v.Options["o"], "bind") {
-		return true
-	}
-	options := map[string]string{"type": disk.MountOf(dir).FSType}
+	fsType := disk.MountOf(v.Options["device"]).FSType
+	out.Share, out.MayBeShare = disk.IsShare(fsType), disk.MayBeShare(fsType)
 	// A project has data in its own directories even if it is in memory, as below /tmp on Debian 13. A path such as /run/app has none.
-	if written := v.Labels[label.Directory]; written != "" && !filepath.IsAbs(written) {
-		return !disk.IsNetwork(options)
-	}
-	return volumes.OnOwnDisk(v.Driver, options)
+	written := v.Labels[label.Directory]
+	out.Remote = out.Share || disk.InMemory(fsType) && (written == "" || filepath.IsAbs(written))
 }
 
 // DataRoot implements disk.Engine.
@@ -172,7 +168,8 @@ func userOf(c container.Summary, name, dir string) (u disk.User, uses bool) {
 		u.Name = strings.TrimPrefix(c.Names[0], "/")
 	}
 	for _, m := range c.Mounts {
-		if named := m.Type == mount.TypeVolume && m.Name == name; named || m.Type == mount.TypeBind && disk.Below(m.Source, dir) {
+		named := m.Type == mount.TypeVolume && m.Name == name || standsFor(name, dir, c, m)
+		if named || m.Type == mount.TypeBind && disk.Below(m.Source, dir) {
 			uses, u.Writes, u.Bound = true, u.Writes || m.RW, u.Bound && !named
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
@@ -13,12 +14,13 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
 // A forgotten cron job may still run "docker compose up -d" at the engine's socket, which meshd does not see. Compose gives up before it
 // starts anything if the name of a container is taken. A placeholder never runs, so "docker exec" and "docker restart" fail, too.
 
-// Reserve creates the placeholders that are missing, as after a prune.
+// Reserve creates the placeholders and the volumes for directories that are missing, as after a prune or a reset of the engine.
 func (h *Host) Reserve(ctx context.Context) (err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -32,13 +34,34 @@ func (h *Host) Reserve(ctx context.Context) (err error) {
 	return err
 }
 
-func (h *Host) reserve(ctx context.Context, project string, r *record) error {
+func (h *Host) reserve(ctx context.Context, stack string, r *record) error {
+	if err := h.Storage.DeclareDirectories(ctx, r.Directories); err != nil {
+		return err
+	}
 	for name := range r.Reserved {
-		if err := h.createEmpty(ctx, name, "", map[string]string{label.Reserved: project}, nil); err != nil && !errdefs.IsConflict(err) {
+		if err := h.createEmpty(ctx, name, "", map[string]string{label.Reserved: stack}, nil); err != nil && !errdefs.IsConflict(err) {
 			return fmt.Errorf("reserve the name %s: %w", name, err)
 		}
 	}
 	return nil
+}
+
+// GiveUpVolume calls remove, which reports whether a volume is gone. Reserve does not create that volume again.
+func (h *Host) GiveUpVolume(name string, remove func() bool) bool {
+	owners := slices.DeleteFunc(h.taken(), func(taken string) bool { return !project.IsDirectory(taken, name) })
+	if len(owners) == 0 {
+		return remove()
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	gone := remove()
+	for _, taken := range owners {
+		if r, err := h.load(taken); err == nil && gone && len(r.Directories) > 0 {
+			r.Directories = slices.DeleteFunc(r.Directories, func(m mount.Mount) bool { return m.Source == name })
+			_ = h.save(taken, r) // otherwise the volume returns, which loses nothing
+		}
+	}
+	return gone
 }
 
 // createEmpty creates a container that cannot start.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
@@ -17,6 +18,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol/project"
@@ -27,6 +29,10 @@ import (
 func (h *Host) Return(ctx context.Context, m project.Move) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	return h.giveBack(ctx, m)
+}
+
+func (h *Host) giveBack(ctx context.Context, m project.Move) error {
 	r, err := h.load(m.Project)
 	if err != nil {
 		return err
@@ -44,14 +50,18 @@ func (h *Host) Return(ctx context.Context, m project.Move) error {
 	if err != nil {
 		return err
 	}
-	err = os.RemoveAll(h.file(m.Project))
 	for _, c := range r.Originals {
 		if m.Start && c.State.Running {
 			_, failure := h.Engine.API().ContainerStart(ctx, c.Name[1:], client.ContainerStartOptions{})
 			err = errors.Join(err, failure)
 		}
 	}
-	return err
+	if m.Discard {
+		err = errors.Join(err, os.RemoveAll(h.ranFile(m.Project)))
+	} else if r.Finished {
+		err = errors.Join(err, durable.WriteFile(h.ranFile(m.Project), nil))
+	}
+	return errors.Join(err, os.RemoveAll(h.file(m.Project)))
 }
 
 // Leave returns all projects, because the node leaves its cluster. One whose volumes have moved away keeps its placeholders, since Compose
@@ -104,16 +114,18 @@ func (h *Host) restore(ctx context.Context, name string, r *record) (err error) 
 	for _, n := range r.Networks {
 		err = errors.Join(err, h.createNetwork(ctx, n))
 	}
-	for _, c := range r.Reserved { // an older image may not read the data any more
-		if image, failure := h.Puller.Images().Find(ctx, c.Image); failure == nil && r.Finished && !strings.Contains(c.Tag, "@") {
-			_, failure = h.Engine.API().ImageTag(ctx, client.ImageTagOptions{Source: image, Target: c.Tag})
-			err = errors.Join(err, failure)
+	for _, c := range r.Reserved {
+		if r.Finished {
+			err = errors.Join(err, h.tag(ctx, c, r))
 		}
 	}
 	sourcesFirst := func(a, b container.InspectResponse) int {
 		return len(a.HostConfig.VolumesFrom) - len(b.HostConfig.VolumesFrom)
 	}
 	for _, c := range slices.SortedStableFunc(slices.Values(r.Originals), sourcesFirst) {
+		if slices.Contains(r.Copied, c.ID) { // the volume has newer data, and only a clone can mount it
+			err = errors.Join(err, h.remove(ctx, c))
+		}
 		_, failure := h.Engine.API().ContainerInspect(ctx, c.ID, client.ContainerInspectOptions{})
 		if errdefs.IsNotFound(failure) {
 			failure = h.clone(ctx, c, r)
@@ -128,6 +140,27 @@ func (h *Host) restore(ctx context.Context, name string, r *record) (err error) 
 		}
 	}
 	return err
+}
+
+// tag gives Compose the image that a task has run, because an older one may not read the data any more. A tag stays where it is if a
+// pull or a build has moved it since the deploy, unless that is to an older image.
+func (h *Host) tag(ctx context.Context, c project.Container, r *record) error {
+	image, err := h.Puller.Images().Find(ctx, c.Image)
+	if err != nil || strings.Contains(c.Tag, "@") {
+		return nil //nolint:nilerr // the task has run on another node
+	}
+	ran, err := h.Engine.API().ImageInspect(ctx, image)
+	now, missing := h.Engine.API().ImageInspect(ctx, c.Tag)
+	if err != nil || missing == nil && now.ID != r.Tagged[c.Name] && !createdAt(now).Before(createdAt(ran)) {
+		return unlessGone(err)
+	}
+	_, err = h.Engine.API().ImageTag(ctx, client.ImageTagOptions{Source: image, Target: c.Tag})
+	return err
+}
+
+func createdAt(image client.ImageInspectResult) time.Time {
+	at, _ := time.Parse(time.RFC3339Nano, image.Created) // an image need not have one
+	return at
 }
 
 func (h *Host) createNetwork(ctx context.Context, n network.Network) error {
@@ -174,7 +207,8 @@ func (h *Host) reconnect(ctx context.Context, id string, c container.InspectResp
 	return err
 }
 
-// clone creates an original again. Compose starts it as it is, with its host name, unless the project has changed.
+// clone creates an original again. Compose starts it as it is, with its host name, unless the project has changed. "docker compose start"
+// does not look at the project, so an original with former mounts becomes a container that cannot start.
 func (h *Host) clone(ctx context.Context, c container.InspectResponse, r *record) error {
 	kept, host := map[string]string{}, *c.HostConfig
 	for _, m := range c.Mounts {
@@ -187,16 +221,24 @@ func (h *Host) clone(ctx context.Context, c container.InspectResponse, r *record
 			host.VolumesFrom[i] = strings.Replace(host.VolumesFrom[i], o.ID, o.Name[1:], 1)
 		}
 	}
-	maps.Copy(kept, r.Reserved[c.Name[1:]].Mounts)
+	maps.Copy(kept, r.keptMounts(c))
+	heir := describe(c)
+	heir.Mounts = kept
+	if r.Finished && slices.Contains(r.Outdated, heir.Name) {
+		heir.Mounts = r.keptMounts(c)
+		return h.bequeath(ctx, c.Config.Labels[label.ComposeProject], heir)
+	}
 	host.Mounts = append(slices.DeleteFunc(slices.Clone(host.Mounts), func(m mount.Mount) bool { return kept[path.Clean(m.Target)] != "" }), h.mountsOf(ctx, kept)...)
 	host.Binds = slices.DeleteFunc(slices.Clone(host.Binds), func(bind string) bool { return kept[path.Clean(strings.Split(bind+":", ":")[1])] != "" })
-	created, err := h.Engine.API().ContainerCreate(ctx, client.ContainerCreateOptions{Name: c.Name[1:], Config: c.Config, HostConfig: &host})
+	config := *c.Config
+	if !r.Finished && h.imageID(ctx, config.Image) != c.Image && h.imageID(ctx, savedImage(c)) != "" { // an undo must not upgrade it
+		config.Image = savedImage(c)
+	}
+	created, err := h.Engine.API().ContainerCreate(ctx, client.ContainerCreateOptions{Name: c.Name[1:], Config: &config, HostConfig: &host})
 	switch {
 	case errdefs.IsConflict(err): // an earlier attempt has created it
 		return nil
 	case errdefs.IsNotFound(err), errdefs.IsInvalidArgument(err): // its image or a path is gone, so Compose has to replace it anyway
-		heir := describe(c)
-		heir.Mounts = kept
 		return h.bequeath(ctx, c.Config.Labels[label.ComposeProject], heir)
 	case err != nil:
 		return err

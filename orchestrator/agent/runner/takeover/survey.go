@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -73,13 +74,15 @@ func (h *Host) Survey(ctx context.Context, req project.SurveyRequest) (project.S
 	own, err := h.containers(ctx, req.Project)
 	for _, c := range own {
 		if d := describe(c); d.Running || !d.OneOff {
+			d.Image = h.imageOf(ctx, c)
 			s.Containers = append(s.Containers, d)
 		}
 	}
 	named, volumesErr := h.Engine.API().VolumeList(ctx, client.VolumeListOptions{Filters: ofProject(req.Project)})
 	networks, networksErr := h.Engine.API().NetworkList(ctx, client.NetworkListOptions{Filters: client.Filters{}.Add("type", "custom").Add("scope", "local")})
 	all, allErr := h.Engine.Containers(ctx, nil)
-	s.Ran = len(own)+len(named.Items) > 0
+	directoriesErr := h.surveyDirectories(ctx, req.Project, all, &s)
+	s.Ran = len(own)+len(named.Items) > 0 || storage.HasData(h.ranFile(req.Project))
 	for _, n := range networks.Items {
 		guest := func(c container.Summary) bool {
 			return c.Labels[label.ComposeProject] != req.Project && c.NetworkSettings != nil && c.NetworkSettings.Networks[n.Name] != nil
@@ -88,7 +91,38 @@ func (h *Host) Survey(ctx context.Context, req project.SurveyRequest) (project.S
 			s.Networks[n.Name], s.Ran = project.Network{Shared: !ours || slices.ContainsFunc(all, guest), Internal: n.Internal}, s.Ran || ours
 		}
 	}
-	return s, errors.Join(err, volumesErr, networksErr, allErr)
+	return s, errors.Join(err, volumesErr, networksErr, allErr, directoriesErr)
+}
+
+// surveyDirectories adds the state of a project's directories to a survey. all are the engine's containers.
+func (h *Host) surveyDirectories(ctx context.Context, name string, all []container.Summary, s *project.Survey) error {
+	for _, c := range all {
+		if c.Labels[label.ComposeProject] == name && h.Storage.ReplacedDirectory(c.ID) != "" {
+			s.Replaced = append(s.Replaced, c.Labels[label.ComposeService])
+		}
+	}
+	list, err := h.Engine.API().VolumeList(ctx, client.VolumeListOptions{Filters: client.Filters{}.Add("label", store.StackLabel+"="+name)})
+	for _, v := range list.Items {
+		if project.IsDirectory(name, v.Name) && h.WasEmpty(ctx, v.Name) {
+			s.Empty = append(s.Empty, v.Name)
+		}
+	}
+	return err
+}
+
+// imageOf returns the ID of an image with the content that a container runs. With containerd's image store, a build of the same content
+// removes the container's image, and gives its tag another ID.
+func (h *Host) imageOf(ctx context.Context, c container.InspectResponse) string {
+	if c.ImageManifestDescriptor == nil || h.imageID(ctx, c.Image) != "" {
+		return c.Image
+	}
+	tagged, _ := h.Engine.API().ImageInspect(ctx, c.Config.Image, client.ImageInspectWithManifests(true)) // it need not exist
+	for _, m := range tagged.Manifests {
+		if m.Descriptor.Digest == c.ImageManifestDescriptor.Digest {
+			return tagged.ID
+		}
+	}
+	return c.Image
 }
 
 // Image implements project.CallImage.
