@@ -30,6 +30,8 @@ func TestSequences(t *testing.T) {
 		t.Run(fmt.Sprint("nodes", size), func(t *testing.T) {
 			s := newSite(t, size+1)
 			s.join(s.nodes[1:size])
+			s.load("store:1", "store:2")
+			s.publish()
 			for batch := range slices.Chunk(seeds, *batchFlag) {
 				runBatch(t, s, batch)
 			}
@@ -42,14 +44,14 @@ func runBatch(t *testing.T, s *site, seeds []int) {
 	var batch []*sequence
 	for _, seed := range seeds {
 		q := newSequence(s, seed)
-		s.load("store:1", "store:2", q.db.server+":1")
+		s.load(q.db.server + ":1")
 		batch = append(batch, q)
 	}
 	each(batch, func(q *sequence) { q.begin(); q.episode(); q.beforeReboot() })
 	each(s.nodes, s.reboot)
-	each(batch, func(q *sequence) { q.afterReboot(); q.episode() })
+	each(batch, func(q *sequence) { q.afterReboot(); q.chore() })
 	each(s.nodes, s.prune)
-	each(batch, func(q *sequence) { q.afterPrune(); q.episode(); q.end() })
+	each(batch, func(q *sequence) { q.afterPrune(); q.episode(); q.shuffle(); q.end() })
 	for _, q := range batch {
 		t.Run(fmt.Sprint("seed", q.seed), func(t *testing.T) {
 			if t.Log(q); q.failed {

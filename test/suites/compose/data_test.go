@@ -35,11 +35,6 @@ func (r result) mustFail(t *testing.T, text string) {
 	}
 }
 
-// do runs a program in the project's directory.
-func (s side) do(argv ...string) result {
-	return s.site.run(s.machine(), s.project, s.nodes[0].Socket, argv...)
-}
-
 // wantQueue checks the rows that db has filed under its host name.
 func (s side) wantQueue(t *testing.T, want string) {
 	t.Helper()

@@ -41,7 +41,13 @@ var differences = []struct {
 			delete(want, "config")
 		}
 	}},
-	{"a check that fails after it has passed", nil}, // no step breaks a check
+	{"a newer image without `pull`", func(want facts, v *service, mode string) {
+		if mode == sent && v.upgraded {
+			delete(want, "version")
+		}
+	}},
+	{"a directory in place that has lost its files", nil}, // testDirectory and testReplacedDirectory have these
+	{"a check that fails after it has passed", nil},       // no step breaks a check
 }
 
 func wantWholeQueue(want facts, v *service) {

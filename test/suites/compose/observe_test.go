@@ -21,7 +21,7 @@ func (s side) observe(p *project, v *service) (facts, error) {
 	all := s.instances(v.name)
 	f := facts{"containers": fmt.Sprint(len(all))}
 	for fact, file := range map[string]string{"rows in the directory": "data/" + v.name + "/rows", "file in the directory": v.name + ".json"} {
-		text, _ := os.ReadFile(s.site.path(s.machine(), p.name+"/"+file))
+		text, _ := os.ReadFile(s.site.path(s.machine(), s.dir()+"/"+file))
 		f[fact] = string(text)
 	}
 	if v.published != 0 {
@@ -42,6 +42,11 @@ func (s side) observe(p *project, v *service) (facts, error) {
 	for line := range strings.Lines(s.exec(c, append([]string{"sh", "-c", probe, "probe"}, p.addresses()...)...)) {
 		if fact, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
 			f[fact] = value
+		}
+	}
+	for fact, value := range f { // a page ends with its server's version, which is a fact of its own
+		if fact == "published port" || strings.HasPrefix(fact, "call to") && value != noResponse {
+			f[fact] = strings.TrimRight(value, "0123456789")
 		}
 	}
 	for fact, value := range f {

@@ -6,7 +6,8 @@ echo queue=$(cat "/data/queue@$(hostname)")
 echo config=$(cat /etc/app/app.conf)
 echo mounted file=$(cat /etc/state.json)
 echo scratch file=$(cat /tmp/scratch)
-echo "environment=$GREETING $VERSION"
+echo "environment=$GREETING $SHARED"
+echo "version=$VERSION"
 for server; do
 	case $server in
 	*:80) echo "call to $server=$(timeout 3 wget -qO- "http://$server/" || echo no response)" ;;

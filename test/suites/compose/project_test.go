@@ -43,7 +43,9 @@ type project struct {
 
 // service is an entry of the Compose file, and what the test knows about it.
 type service struct {
-	Image         string
+	Image         string   `yaml:",omitempty"`
+	Build         string   `yaml:",omitempty"`
+	EnvFile       string   `yaml:"env_file,omitempty"`
 	Command       string   `yaml:",omitempty"`
 	ContainerName string   `yaml:"container_name,omitempty"`
 	Hostname      string   `yaml:",omitempty"`
@@ -71,6 +73,8 @@ type service struct {
 	recreated         bool // Compose may have replaced its container
 	restarted         bool // since the last write
 	edited            bool // since its files were sent
+	unpulled          bool // the registry has a newer image
+	upgraded          bool // by an "up" after "down", without a pull
 }
 
 // container returns the name that Compose gives the container of s.
@@ -121,7 +125,27 @@ func newProject(d dice, seed int) *project {
 			p.backup.Volumes = append(p.backup.Volumes, "./backups:/tmp")
 		}
 	}
+	p.addSources(d)
 	return p
+}
+
+// addSources chooses where the image of web comes from, and gives both services what owners often have: one file with variables, and a
+// directory that stays empty.
+func (p *project) addSources(d dice) {
+	switch d.IntN(3) {
+	case 0:
+		p.web.Image = "localhost:5000/store:" + p.name
+	case 1:
+		p.web.Image, p.web.Build = "", "./image"
+		p.files["image/Dockerfile"] = "FROM localhost/store:1\n"
+	}
+	p.files["shared.env"] = "SHARED=first\n"
+	for _, s := range p.services() {
+		s.EnvFile = "shared.env"
+		if d.oneIn(2) {
+			s.Volumes = append(s.Volumes, "./log/"+s.name+":/log")
+		}
+	}
 }
 
 func (p *project) newService(d dice, name, server string) *service {

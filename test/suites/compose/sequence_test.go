@@ -21,6 +21,7 @@ type sequence struct {
 	steps    int
 	history  []string        // the steps and their differences
 	reported map[string]bool // facts that have differed, and are no longer compared
+	removed  bool            // by "down"
 	failed   bool
 	diverged bool // the sides are in different states, so further steps are skipped
 }

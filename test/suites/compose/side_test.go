@@ -41,7 +41,23 @@ func (s side) machine() string {
 	return s.nodes[0].Name
 }
 
-func (s side) save(file, text string) { s.site.save(s.machine(), s.project+"/"+file, text) }
+// dir returns the project's directory on that machine's disk.
+func (s side) dir() string {
+	dir, _ := s.site.moved.LoadOrStore(s.project, s.project)
+	return dir.(string)
+}
+
+func (s side) save(file, text string) { s.site.save(s.machine(), s.dir()+"/"+file, text) }
+
+// do runs a program in the project's directory.
+func (s side) do(argv ...string) result {
+	return s.site.run(s.machine(), s.dir(), s.nodes[0].Socket, argv...)
+}
+
+// docker runs a command at the engine's own socket of the first node.
+func (s side) docker(args ...string) result {
+	return s.site.run(s.nodes[0].Name, "", s.nodes[0].Engine, append([]string{"docker"}, args...)...)
+}
 
 // compose runs a subcommand in the project's directory.
 func (s side) compose(args ...string) result {
@@ -49,7 +65,7 @@ func (s side) compose(args ...string) result {
 	if s.mode == byCompose {
 		socket, program = s.nodes[0].Engine, []string{cmp.Or(os.Getenv("COMPOSE"), need.Path("build/projects/docker-compose"))}
 	}
-	return s.site.run(s.machine(), s.project, socket, slices.Concat(program, args)...)
+	return s.site.run(s.machine(), s.dir(), socket, slices.Concat(program, args)...)
 }
 
 // up starts the project and waits for it. Only meshctl gets the flags.

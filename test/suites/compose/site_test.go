@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -52,12 +53,23 @@ type site struct {
 	t     testing.TB
 	nodes []node
 	srv   string // the path at which each machine sees its disk
+	// moved has the directories of the projects that are not named after them.
+	moved sync.Map
 }
 
 type node struct {
 	lab.NodeInfo
 	engine *client.Client
 }
+
+// bootScript also gives each node a registry at localhost:5000. All have the same files.
+const bootScript = `#!/bin/sh -e
+disk=%q/$(uname -n)
+mkdir -p "$disk"
+mount --bind "$disk" %q
+%q serve %[1]q/registry.yaml >/dev/null 2>&1 &
+exec %[4]q/meshd "$@"
+`
 
 // newSite starts nodes, and makes the first one a cluster.
 func newSite(t testing.TB, nodes int) *site {
@@ -67,7 +79,9 @@ func newSite(t testing.TB, nodes int) *site {
 	s := &site{t: t, srv: filepath.Join(dir, lab.Client)}
 	must(t, os.Mkdir(s.srv, 0o755))
 	// meshd is the first program of a node, so its engine finds the disk after each boot.
-	boot := fmt.Sprintf("#!/bin/sh -e\ndisk=%q/$(uname -n)\nmkdir -p \"$disk\"\nmount --bind \"$disk\" %q\nexec %q/meshd \"$@\"\n", dir, s.srv, *binFlag)
+	boot := fmt.Sprintf(bootScript, dir, s.srv, need.Path("build/registry/usr/bin/docker-registry"), *binFlag)
+	registry := fmt.Sprintf("{version: 0.1, storage: {filesystem: {rootdirectory: %q}}, http: {addr: '127.0.0.1:5000'}}", dir+"/registry")
+	must(t, os.WriteFile(dir+"/registry.yaml", []byte(registry), 0o644))
 	must(t, os.WriteFile(dir+"/boot", []byte(boot), 0o755))
 	must(t, labname.Clear(t.Context(), name))
 	t.Cleanup(func() { must(t, lab.Down(context.Background(), name, nil)) })
@@ -103,6 +117,19 @@ func (s *site) load(images ...string) {
 			s.t.Fatalf("%v; run make tools compose-images", err)
 		}
 	}
+}
+
+// publish puts both versions of the image store into the registry. It uses the last node, and leaves no tag there.
+func (s *site) publish() {
+	const script = `for v in 1 2; do to=localhost:5000/store:$v; docker tag localhost/store:$v $to; docker push $to; docker rmi $to; done`
+	n := s.nodes[len(s.nodes)-1]
+	s.run(n.Name, "", n.Engine, "sh", "-ec", script).must(s.t)
+}
+
+// release lets the tag of a project stand for a version of the image store in the registry.
+func (s *site) release(project string, version int) result {
+	const tags = "../registry/docker/registry/v2/repositories/store/_manifests/tags/"
+	return s.run(lab.Client, "", "", "cp", "-rT", fmt.Sprint(tags, version), tags+project)
 }
 
 // path returns where the test finds a file of a machine's disk.

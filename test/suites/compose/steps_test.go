@@ -8,6 +8,7 @@ import (
 
 // begin starts the project, and gives it data.
 func (q *sequence) begin() {
+	q.tested.site.release(q.name, 1)
 	q.step("up", func(s side) result {
 		for file, text := range q.files {
 			s.save(file, text)
@@ -105,18 +106,22 @@ func (q *sequence) upgrade(v *service) {
 }
 
 func (q *sequence) up(*service) {
+	removed := q.removed
+	q.removed = false
 	for _, v := range q.services() {
 		v.restarted = v.restarted || v.edited && q.tested.mode == sent
 		v.stopped, v.edited = false, false
 	}
-	q.step("up", func(s side) result { return s.up() })
+	q.web.upgraded = q.web.unpulled && (q.web.upgraded || removed)
+	q.killedFirst("up", func(s side) result { return s.up() })
 }
 
 func (q *sequence) down(*service) {
 	for _, v := range q.services() {
 		v.stopped, v.wasDown, v.recreated, v.restarted = true, true, true, true
 	}
-	q.command("down")
+	q.removed = true
+	q.killedFirst("down", func(s side) result { return s.compose("down") })
 }
 
 func (q *sequence) stop(v *service) {
