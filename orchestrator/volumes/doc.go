@@ -16,4 +16,6 @@
 // An operation (store.VolumeOp) works on a group of volumes that tasks use together (group.go). It bars tasks from their copies and
 // changes the owners (operation.go), and waits for the tasks between its phases (phases.go). leaving.go says what a drain or a
 // constraint moves.
+//
+// DESIGN.md lists all guards around data.
 package volumes
