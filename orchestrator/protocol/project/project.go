@@ -103,8 +103,8 @@ type Container struct {
 	Tag, Image string
 	// Mounts has the volumes and the paths that it writes to, by target.
 	Mounts map[string]string
-	// Writes has all of these in a Move, where Mounts has only some.
-	Writes map[string]string
+	// In a Move, Mounts has only some of these. Writes has all, and Sources also those that it only reads.
+	Writes, Sources map[string]string
 }
 
 // Copy is a directory that a container has outside of volumes, with the volume that gets its files.

@@ -37,7 +37,8 @@ func (d *projectDeploy) planMove(stack translate.Result) (project.Move, error) {
 			c := project.Container{Service: name, Slot: slot, Tag: d.composeImage(s)}
 			c.Name = cmp.Or(s.ContainerName, fmt.Sprintf("%s-%s-%d", p.Name, name, slot))
 			if _, chosen := p.Services[name]; chosen {
-				c.Image, c.Mounts, c.Writes = d.Images[name].Ref, mountsOf(stack.Project, c), writesOf(stack.Project, c)
+				c.Image, c.Sources, c.Writes = d.Images[name].Ref, mountsOf(stack.Project, c), writesOf(stack.Project, c)
+				c.Mounts = maps.Clone(c.Sources)
 				maps.DeleteFunc(c.Mounts, func(target, source string) bool { return source != d.keptVolume(c, target) })
 			}
 			move.Containers = append(move.Containers, c)

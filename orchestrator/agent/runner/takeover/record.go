@@ -157,6 +157,9 @@ func (r *record) hasMounts(original container.InspectResponse, task project.Cont
 		had[target] = cmp.Or(r.Renamed[source], source)
 	}
 	maps.Copy(had, task.Mounts)
+	maps.DeleteFunc(had, func(target, source string) bool { // Compose ignores ":ro" in volumes_from
+		return task.Writes[target] == "" && project.SameSource(source, task.Sources[target])
+	})
 	return maps.EqualFunc(had, task.Writes, project.SameSource)
 }
 
