@@ -44,13 +44,16 @@ const (
 	ComposeHash    = "com.docker.compose.config-hash"
 )
 
+// OwnTargets begins the targets of all mounts that meshd adds to a container.
+const OwnTargets = "/dev/.mesh-"
+
 // WritableFiles is a directory in containers. A mount below it makes the secret or config at the rest of its path writable. If the mount
 // is a volume, that keeps the file.
-const WritableFiles = "/dev/.mesh-files"
+const WritableFiles = OwnTargets + "files"
 
 // InPlaceTarget begins the target of a volume that stands for a directory of a project in place. The container does not get this mount,
 // because whoever deletes the engine's data would then empty the directory.
-const InPlaceTarget = "/dev/.mesh-in-place-"
+const InPlaceTarget = OwnTargets + "in-place-"
 
 // InProject reports whether tasks follow Compose's rules. c may be nil.
 func InProject(c *swarm.ContainerSpec) bool { return c != nil && c.Labels[Compose] != "" }

@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placeholder"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -50,7 +51,7 @@ func dataOf(s *store.Service, template *swarm.TaskSpec) (out []data) {
 	for _, m := range volumes.Exclusive(&spec) {
 		for _, name := range sources(s, m) {
 			if m.Type == mount.TypeVolume {
-				out = append(out, data{"volume", name, onDisk(m), strings.HasPrefix(m.Target, "/dev/.mesh-")})
+				out = append(out, data{"volume", name, onDisk(m), strings.HasPrefix(m.Target, label.OwnTargets)})
 			} else if name = path.Clean(name); !noData.MatchString(name) {
 				out = append(out, data{kind: "directory", name: name, local: true})
 			}

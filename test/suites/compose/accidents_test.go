@@ -2,6 +2,7 @@ package compose
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -229,13 +230,15 @@ func testDownAndUp(t *testing.T, s, _ side) {
 	s.save("compose.yaml", `services: {db: {image: "localhost:5000/store:pulled", healthcheck: {test: /entrypoint rows}}}`)
 	s.site.release("pulled", 1).must(t)
 	s.up("--in-place").must(t)
-	s.site.release("pulled", 2).must(t)
-	s.compose("pull").must(t)
-	s.compose("down").must(t)
-	if r := s.up(); r.status != 0 || !strings.Contains(r.stderr, "runs in place") {
-		t.Fatalf("want the project to run in place again, got %v", r)
-	}
-	if version := s.compose("exec", "-T", "db", "sh", "-c", "echo $VERSION").must(t); version != "2" {
-		t.Errorf("version %s runs, want 2", version)
+	for _, want := range []int{2, 1} { // the registry may also go back to an older image
+		s.site.release("pulled", want).must(t)
+		s.compose("pull").must(t)
+		s.compose("down").must(t)
+		if r := s.up(); r.status != 0 || !strings.Contains(r.stderr, "runs in place") {
+			t.Fatalf("want the project to run in place again, got %v", r)
+		}
+		if version := s.compose("exec", "-T", "db", "sh", "-c", "echo $VERSION").must(t); version != fmt.Sprint(want) {
+			t.Errorf("version %s runs, want %d", version, want)
+		}
 	}
 }

@@ -108,7 +108,7 @@ func (d *facts) orphans() (names []string) {
 func (d *facts) unsent() (names []string) {
 	for name, s := range d.written.DisabledServices {
 		lost := func(m mount.Mount) bool {
-			return !m.ReadOnly && m.Source != "" && !strings.HasPrefix(m.Target, "/dev/.mesh-") && !d.writes(s, m)
+			return !m.ReadOnly && m.Source != "" && !strings.HasPrefix(m.Target, label.OwnTargets) && !d.writes(s, m)
 		}
 		if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil && len(c.Mounts) > 0 && !slices.ContainsFunc(c.Mounts, lost) {
 			names = append(names, d.deployed[name].Name)

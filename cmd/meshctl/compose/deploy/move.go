@@ -109,7 +109,7 @@ func mountsOf(p *types.Project, c project.Container) map[string]string {
 func writesOf(p *types.Project, c project.Container) map[string]string {
 	sources := mountsOf(p, c)
 	for _, v := range p.Services[c.Service].Volumes {
-		if v.ReadOnly || v.Source == "" || strings.HasPrefix(v.Target, "/dev/.mesh-") {
+		if v.ReadOnly || v.Source == "" || strings.HasPrefix(v.Target, label.OwnTargets) {
 			delete(sources, path.Clean(v.Target))
 		}
 	}

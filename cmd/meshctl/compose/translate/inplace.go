@@ -84,7 +84,7 @@ func (s *service) inPlace(key string, v types.ServiceVolumeConfig) {
 			}
 		}
 	}
-	if target := "/dev/.mesh-" + name; !v.ReadOnly && !s.mounted(target) {
+	if target := label.OwnTargets + name; !v.ReadOnly && !s.mounted(target) {
 		add(&s.p.Volumes, name, types.VolumeConfig{
 			Labels: types.Labels{label.Directory: s.p.shown(source)}, Driver: "local",
 			DriverOpts: types.Options{"type": "none", "o": "bind", "device": s.p.disk.resolve(source)},

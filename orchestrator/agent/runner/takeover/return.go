@@ -143,7 +143,7 @@ func (h *Host) restore(ctx context.Context, name string, r *record) (err error) 
 }
 
 // tag gives Compose the image that a task has run, because an older one may not read the data any more. A tag stays where it is if a
-// pull or a build has moved it since the deploy, unless that is to an older image.
+// pull or a build has moved it since the deploy. Records of earlier versions do not tell, so then the newer image counts.
 func (h *Host) tag(ctx context.Context, c project.Container, r *record) error {
 	image, err := h.Puller.Images().Find(ctx, c.Image)
 	if err != nil || strings.Contains(c.Tag, "@") {
@@ -151,7 +151,9 @@ func (h *Host) tag(ctx context.Context, c project.Container, r *record) error {
 	}
 	ran, err := h.Engine.API().ImageInspect(ctx, image)
 	now, missing := h.Engine.API().ImageInspect(ctx, c.Tag)
-	if err != nil || missing == nil && now.ID != r.Tagged[c.Name] && !createdAt(now).Before(createdAt(ran)) {
+	before, known := r.Tagged[c.Name]
+	moved := known && now.ID != before || !known && !createdAt(now).Before(createdAt(ran))
+	if err != nil || missing == nil && moved {
 		return unlessGone(err)
 	}
 	_, err = h.Engine.API().ImageTag(ctx, client.ImageTagOptions{Source: image, Target: c.Tag})
