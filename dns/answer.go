@@ -40,13 +40,14 @@ func (t *tables) answer(q *query, out, packet []byte, from netip.Addr, tcp bool)
 	case parsed:
 	}
 	c := t.clients[from]
-	if c == nil || q.class != mdns.ClassINET && q.class != mdns.ClassANY {
+	internet := q.class == mdns.ClassINET || q.class == mdns.ClassANY
+	if c == nil || !internet && !c.forwards() {
 		return q.errorReply(out, mdns.RcodeRefused), c, send
 	}
 	if q.ednsVersion != 0 {
 		return q.errorReply(out, mdns.RcodeBadVers), c, send
 	}
-	if !q.dotInLabel {
+	if internet && !q.dotInLabel {
 		if out, ok := t.answerLocal(q, out, c, tcp); ok {
 			return out, c, send
 		}
@@ -63,12 +64,25 @@ func (t *tables) answer(q *query, out, packet []byte, from netip.Addr, tcp bool)
 	return nil, c, forward
 }
 
+// forwards reports whether the client has upstreams that it may use.
+func (c *client) forwards() bool { return !c.isolated && len(c.upstreams) > 0 }
+
+// mayBePublic reports whether upstreams are asked although a zone has the name. Mail servers and proxies often have a public name as their
+// alias or host name, and still need its other records, as for SPF and for certificates.
+func mayBePublic(q *query) bool {
+	switch q.qtype {
+	case mdns.TypeA, mdns.TypeAAAA, mdns.TypeSRV, mdns.TypeMX, mdns.TypeANY:
+		return false
+	}
+	return bytes.IndexByte(q.name, '.') >= 0
+}
+
 // answerLocal answers names that are never forwarded. It returns false for other names.
 func (t *tables) answerLocal(q *query, out []byte, c *client, tcp bool) ([]byte, bool) {
 	if isLocalhost(q.name) {
 		return t.answerName(q, out, t.localhost, tcp), true
 	}
-	if r := c.find(q.name); r != nil {
+	if r := c.find(q.name); r != nil && (!mayBePublic(q) || !c.forwards() || c.private != "") {
 		return t.answerName(q, out, r, tcp), true
 	}
 	if c.private != "" && bytes.HasSuffix(q.name, []byte(c.private)) {

@@ -27,10 +27,13 @@ const (
 
 // cacheKey identifies an upstream answer.
 type cacheKey struct {
-	name      string // in lower case
-	qtype     uint16
-	do, cd    bool
-	upstreams string
+	name           string // in lower case
+	qtype, class   uint16
+	do, cd, ad, rd bool
+	options        string
+	upstreams      string
+	// inside is the client, if the upstreams are asked from its network namespace.
+	inside netip.Addr
 }
 
 // The size of the cache is counted in slots of slotSize bytes. Answers are measured without
@@ -257,7 +260,7 @@ func hasRequestedType(m *mdns.Msg) bool {
 // matchQuery turns a cached answer into a reply to the given query. It restores the case of the
 // letters in the queried name.
 func matchQuery(m *mdns.Msg, query *mdns.Msg) {
-	m.Id, m.RecursionDesired, m.RecursionAvailable = query.Id, query.RecursionDesired, true
+	m.Id, m.RecursionDesired = query.Id, query.RecursionDesired
 	m.CheckingDisabled = query.CheckingDisabled
 	m.Question = query.Question
 	name := query.Question[0].Name

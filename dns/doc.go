@@ -8,7 +8,8 @@
 // answered in batches (batch_linux.go), for which clients take turns (backlog.go).
 //
 // Other names are forwarded to the upstreams in their order (exchange.go), to those that are down
-// last (health.go), and over TCP if an answer was truncated. Answers are cached for their TTL.
+// last (health.go), and over TCP if an answer was truncated. A client's own upstreams can be asked from its network namespace.
+// Answers are cached for their TTL.
 // Expired ones are used while no upstream answers (cache.go; RFC 2308, RFC 8767, RFC 9520). A client that has
 // another resolver with names of its own gets these from there (next.go). A Gate may limit these names, and
 // sees each answer first (gate.go).
@@ -27,5 +28,6 @@
 // | one per TCP address          | the listener           | when its address is removed, or Run |
 // | one per TCP connection       | the connection         | when idle, or with its listener     |
 // | one per forwarded UDP query  | the query              | with the answer, after at most 10 s |
+// | one per attempt              | its socket             | with its query                      |
 // | one per renewed cache entry  | its upstream query     | with the answer, after at most 10 s |
 package dns

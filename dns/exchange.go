@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -17,6 +18,23 @@ import (
 // try twice.
 const exchangeTimeout = 10 * time.Second
 
+// attempt is the result of one query to one upstream.
+type attempt struct {
+	number int
+	answer *mdns.Msg
+	err    error
+}
+
+// race has the attempts for one query. An attempt that takes long stays open while the next one runs, since an upstream may be slow for
+// some names only.
+type race struct {
+	results       chan attempt
+	started, open int
+	// best is the answer so far. One with NXDOMAIN is not final while earlier upstreams may still know the name.
+	best    *mdns.Msg
+	failure error
+}
+
 // exchange queries the upstreams in their order, as the C library does: the next one only if one
 // fails or times out. So names that only the first server knows are found, and its NXDOMAIN is
 // final. Unlike the C library, it queries servers that are down last, so that they cause no
@@ -24,25 +42,68 @@ const exchangeTimeout = 10 * time.Second
 func (f *forwarder) exchange(ctx context.Context, m *mdns.Msg, r request) (*mdns.Msg, error) {
 	attemptsCtx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
-	failure := errNoAnswer
-	upstreams := f.upstreamOrder(r)
+	upstreams, timeout := slices.DeleteFunc(slices.Clone(f.upstreamOrder(r)), f.isSelf), f.timeoutOf(r)
+	patience := time.Now().Add(time.Duration(r.options.attempts()) * timeout)
+	all := race{results: make(chan attempt, r.options.attempts()*len(upstreams)), failure: errNoAnswer}
 	for range r.options.attempts() {
-		for _, u := range f.health.downLast(upstreams) {
-			if f.isSelf(u) {
-				continue
+		for _, u := range r.health.downLast(upstreams) {
+			if all.best != nil || attemptsCtx.Err() != nil || hasVerbatim(all.failure) {
+				break
 			}
-			answer, err := f.exchangeOne(attemptsCtx, m.Copy(), u, r)
-			if err == nil {
-				f.probeDown(ctx, m, r)
-				return answer, nil
+			all.started++
+			all.open++
+			number, sent, tcp := all.started, f.now(), r.tcp && all.started <= len(upstreams)
+			f.inFlight.Go(func() {
+				answer, err := f.exchangeOne(attemptsCtx, m.Copy(), u, r, tcp)
+				all.results <- attempt{number, answer, err}
+			})
+			if !all.await(number, timeout) && !tcp {
+				r.health.recordFailure(u, sent, f.now())
 			}
-			failure = fmt.Errorf("%w: %w", errNoAnswer, err)
-		}
-		if attemptsCtx.Err() != nil {
-			break
 		}
 	}
-	return nil, failure
+	all.await(0, time.Until(patience))
+	if all.best == nil {
+		return nil, all.failure
+	}
+	f.probeDown(ctx, m, r)
+	return all.best, nil
+}
+
+// await collects results until the attempt with a number has ended, none is open, or the answer is final. It returns false if limit
+// passes first.
+func (all *race) await(number int, limit time.Duration) bool {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	for all.open > 0 {
+		select {
+		case <-timer.C:
+			return false
+		case a := <-all.results:
+			all.note(a)
+			if a.number == number {
+				return true
+			}
+		}
+	}
+	return true
+}
+
+func (all *race) note(a attempt) {
+	all.open--
+	if a.err != nil {
+		all.failure = fmt.Errorf("%w: %w", errNoAnswer, a.err)
+	} else {
+		all.best = a.answer
+	}
+	if hasVerbatim(a.err) || a.err == nil && (a.number == 1 || a.answer.Rcode != mdns.RcodeNameError) {
+		all.open = 0
+	}
+}
+
+// timeoutOf returns how long an attempt may take before the next one begins.
+func (f *forwarder) timeoutOf(r request) time.Duration {
+	return cmp.Or(max(r.options.Timeout, 0), f.timeout)
 }
 
 // upstreamOrder returns the upstreams in the order for this query (option rotate of resolv.conf).
@@ -58,8 +119,12 @@ func (f *forwarder) upstreamOrder(r request) []netip.AddrPort {
 // probeDown queries upstreams that are down, without waiting for them.
 func (f *forwarder) probeDown(ctx context.Context, m *mdns.Msg, r request) {
 	for _, u := range r.upstreams {
-		if !f.isSelf(u) && f.health.shouldProbe(u, f.now()) {
-			f.inFlight.Go(func() { _, _ = f.exchangeOne(ctx, m.Copy(), u, r) }) // updates f.health
+		if !f.isSelf(u) && r.health.shouldProbe(u, f.now()) {
+			f.inFlight.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, defaultAttempts*f.timeoutOf(r))
+				defer cancel()
+				_, _ = f.exchangeOne(ctx, m.Copy(), u, r, false) // updates r.health
+			})
 		}
 	}
 }
@@ -73,37 +138,41 @@ func (f *forwarder) isSelf(u netip.AddrPort) bool {
 // exchangeOne queries one upstream and records whether it answered. It uses TCP if the answer
 // does not fit into UDP. An error code such as SERVFAIL concerns the name, not the health of the
 // server.
-func (f *forwarder) exchangeOne(ctx context.Context, m *mdns.Msg, upstream netip.AddrPort, r request) (*mdns.Msg, error) {
-	timeout := f.timeout
-	if r.options.Timeout > 0 {
-		timeout = r.options.Timeout
-	}
+func (f *forwarder) exchangeOne(ctx context.Context, m *mdns.Msg, upstream netip.AddrPort, r request, tcp bool) (*mdns.Msg, error) {
 	m.Id = mdns.Id()
 	sent := f.now()
-	answer, err := f.exchangeOver(ctx, "udp", m, upstream, timeout, r.client)
+	answer, err := f.exchangeOver(ctx, tcp, m, upstream, r)
 	if err != nil {
 		if errors.Is(err, errRejected) { // the server answered, so it is not down
-			f.health.recordSuccess(upstream, f.now())
-		} else if ctx.Err() == nil {
-			f.health.recordFailure(upstream, sent, f.now())
+			r.health.recordSuccess(upstream, f.now())
+		} else if ctx.Err() == nil && !tcp {
+			r.health.recordFailure(upstream, sent, f.now())
 		}
 		return nil, err
 	}
-	f.health.recordSuccess(upstream, f.now())
-	if answer.Truncated {
-		if whole, err := f.exchangeOver(ctx, "tcp", m, upstream, timeout, r.client); err == nil {
-			answer = whole
+	r.health.recordSuccess(upstream, f.now())
+	if answer.Truncated && !tcp {
+		ctx, cancel := context.WithTimeout(ctx, f.timeoutOf(r))
+		defer cancel()
+		if whole, err := f.exchangeOver(ctx, true, m, upstream, r); err == nil || hasVerbatim(err) {
+			return whole, err
 		}
 	}
-	switch answer.Rcode {
-	case mdns.RcodeSuccess, mdns.RcodeNameError:
-		return answer, nil
+	if answer.Rcode == mdns.RcodeServerFailure || answer.Rcode == mdns.RcodeRefused {
+		return nil, fmt.Errorf("%s answered %s", upstream, mdns.RcodeToString[answer.Rcode])
 	}
-	return nil, fmt.Errorf("%s answered %s", upstream, mdns.RcodeToString[answer.Rcode])
+	return answer, nil
 }
 
-func (f *forwarder) exchangeOver(ctx context.Context, network string, m *mdns.Msg, upstream netip.AddrPort, timeout time.Duration, client netip.Addr) (*mdns.Msg, error) {
-	answer, err := f.exchangeOn(ctx, m, timeout, client, func(ctx context.Context) (net.Conn, error) {
+func (f *forwarder) exchangeOver(ctx context.Context, tcp bool, m *mdns.Msg, upstream netip.AddrPort, r request) (*mdns.Msg, error) {
+	network := "udp"
+	if tcp {
+		network = "tcp"
+	}
+	answer, err := f.exchangeOn(ctx, m, exchangeTimeout, r.client, func(ctx context.Context) (net.Conn, error) {
+		if dial := f.inside.Load(); dial != nil && slices.Contains(r.inside, upstream) {
+			return (*dial)(ctx, r.client, network, upstream)
+		}
 		return new(net.Dialer).DialContext(ctx, network, upstream.String())
 	})
 	if err != nil {
@@ -126,13 +195,14 @@ func (f *forwarder) exchangeOn(ctx context.Context, m *mdns.Msg, timeout time.Du
 		return nil, err
 	}
 	answer, err := f.unpack(packet, client)
-	if err != nil {
-		return nil, err
+	if errors.Is(err, errComplex) {
+		answer, err = unpackHeader(packet)
+		err = cmp.Or[error](err, &verbatim{packet})
 	}
-	if len(answer.Question) != 1 || answer.Question[0].Qtype != m.Question[0].Qtype || !sameName(answer, m) {
+	if answer != nil && (len(answer.Question) != 1 || answer.Question[0].Qtype != m.Question[0].Qtype || !sameName(answer, m)) {
 		return nil, errors.New("the answer is for another question")
 	}
-	return answer, nil
+	return answer, err
 }
 
 // unpack unpacks an answer for a client.

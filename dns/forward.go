@@ -1,11 +1,13 @@
 package dns
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,7 +34,8 @@ type forwarder struct {
 	gate    Gate
 	gateLog rate.Sometimes
 
-	next atomic.Pointer[DialFunc]
+	inside atomic.Pointer[DialInsideFunc]
+	next   atomic.Pointer[DialFunc]
 	// atNext has a key for each query that waits for a next resolver.
 	atNext sync.Map
 
@@ -52,6 +55,11 @@ type request struct {
 	client    netip.Addr
 	upstreams []netip.AddrPort
 	options   UpstreamOptions
+	// inside lists the upstreams to ask from the client's network namespace.
+	inside []netip.AddrPort
+	health *upstreamHealth
+	// tcp says that the client has used TCP, perhaps because UDP does not reach the upstreams.
+	tcp bool
 }
 
 // forward answers a packet from upstreams and returns the answer in wire form, of at most size
@@ -61,23 +69,27 @@ func (f *forwarder) forward(ctx context.Context, packet []byte, clientIP netip.A
 	if err != nil {
 		return nil
 	}
-	answer, stale, err := f.askThroughGate(ctx, asked, clientIP, c)
+	r := request{msg: asked, client: clientIP, upstreams: c.upstreams, options: c.options, inside: c.inside, tcp: size > ednsSize}
+	r.health = cmp.Or(c.health, f.health)
+	answer, stale, err := f.askThroughGate(ctx, r, c)
+	if v, ok := errors.AsType[*verbatim](err); ok {
+		return v.replyTo(packet, size)
+	}
 	if err != nil {
 		f.log.Debug("cannot resolve", "name", asked.Question[0].Name, "error", err)
-		answer = new(mdns.Msg).SetRcode(asked, mdns.RcodeServerFailure)
-		answer.RecursionAvailable = true
+		answer = ownReply(asked, mdns.RcodeServerFailure)
 	}
 	if len(answer.Answer)+len(answer.Ns)+len(answer.Extra) > manyRecords {
 		defer f.clientLocks.take(clientIP)()
 	}
 	matchQuery(answer, asked)
+	options := endToEnd(answer.IsEdns0())
+	if stale {
+		options = append(options, &mdns.EDNS0_EDE{InfoCode: mdns.ExtendedErrorCodeStaleAnswer}) // RFC 8914
+	}
 	answer.Extra = withoutOPT(answer.Extra)
 	if opt := asked.IsEdns0(); opt != nil {
-		answer.SetEdns0(ednsSize, opt.Do())
-		if stale {
-			own := answer.IsEdns0()
-			own.Option = append(own.Option, &mdns.EDNS0_EDE{InfoCode: mdns.ExtendedErrorCodeStaleAnswer}) // RFC 8914
-		}
+		answer.SetEdns0(ednsSize, opt.Do()).IsEdns0().Option = options
 	}
 	answer.Compress = true
 	answer.Truncate(size)
@@ -90,22 +102,39 @@ func (f *forwarder) forward(ctx context.Context, packet []byte, clientIP netip.A
 	return data
 }
 
+// ownReply returns an answer without records.
+func ownReply(asked *mdns.Msg, rcode int) *mdns.Msg {
+	m := new(mdns.Msg).SetRcode(asked, rcode)
+	m.RecursionAvailable = true
+	return m
+}
+
 // ask returns the answer of a client's next resolver, or of its upstreams.
-func (f *forwarder) ask(ctx context.Context, asked *mdns.Msg, clientIP netip.Addr, c *client, toNext bool) (_ *mdns.Msg, stale bool, _ error) {
+func (f *forwarder) ask(ctx context.Context, r request, c *client, toNext bool) (_ *mdns.Msg, stale bool, _ error) {
 	switch {
 	case toNext:
-		answer, err := f.askNext(ctx, asked, clientIP)
+		answer, err := f.askNext(ctx, r.msg, r.client)
 		return answer, false, err
 	case c.isolated:
 		return nil, false, errIsolated
 	}
-	answer, stale, err := f.resolve(ctx, request{asked, clientIP, c.upstreams, c.options})
+	answer, stale, err := f.resolve(ctx, r)
 	if len(c.upstreams) > 0 {
-		if f.forwarded.Add(1); err != nil || answer.Rcode == mdns.RcodeServerFailure || answer.Rcode == mdns.RcodeRefused {
+		if f.forwarded.Add(1); err != nil && !hasVerbatim(err) {
 			f.failed.Add(1)
 		}
 	}
 	return answer, stale, err
+}
+
+// endToEnd returns the EDNS options that do not belong to one connection, such as the client's subnet. opt may be nil.
+func endToEnd(opt *mdns.OPT) []mdns.EDNS0 {
+	if opt == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(opt.Option), func(o mdns.EDNS0) bool {
+		return o.Option() == mdns.EDNS0COOKIE || o.Option() == mdns.EDNS0TCPKEEPALIVE || o.Option() == mdns.EDNS0PADDING
+	})
 }
 
 func withoutOPT(in []mdns.RR) []mdns.RR {
@@ -122,12 +151,7 @@ func withoutOPT(in []mdns.RR) []mdns.RR {
 // one attempt, it returns an expired answer if there is one (RFC 8767). The query then continues
 // in the background.
 func (f *forwarder) resolve(ctx context.Context, r request) (_ *mdns.Msg, stale bool, _ error) {
-	opt := r.msg.IsEdns0()
-	q := r.msg.Question[0]
-	k := cacheKey{
-		name: lowerString(q.Name), qtype: q.Qtype, do: opt != nil && opt.Do(),
-		cd: r.msg.CheckingDisabled, upstreams: fmt.Sprint(r.upstreams),
-	}
+	k := keyOf(r)
 	old, state := f.cache.get(k, f.now())
 	switch state {
 	case fresh:
@@ -162,17 +186,33 @@ func (f *forwarder) resolve(ctx context.Context, r request) (_ *mdns.Msg, stale 
 	return old, true, nil
 }
 
+// keyOf returns all that the answer to a request depends on.
+func keyOf(r request) cacheKey {
+	opt, q := r.msg.IsEdns0(), r.msg.Question[0]
+	k := cacheKey{
+		name: lowerString(q.Name), qtype: q.Qtype, class: q.Qclass, upstreams: fmt.Sprint(r.upstreams),
+		do: opt != nil && opt.Do(), cd: r.msg.CheckingDisabled, ad: r.msg.AuthenticatedData, rd: r.msg.RecursionDesired,
+	}
+	for _, o := range endToEnd(opt) {
+		k.options += o.String() + " "
+	}
+	if len(r.inside) > 0 {
+		k.inside = r.client
+	}
+	return k
+}
+
 // fetch queries the upstreams and caches the answer. Identical queries at the same time are sent
 // once.
 func (f *forwarder) fetch(ctx context.Context, k cacheKey, r request) (*mdns.Msg, error) {
-	v, err, _ := f.flight.Do(fmt.Sprint(k), func() (any, error) {
+	v, err, _ := f.flight.Do(fmt.Sprint(k, r.tcp, r.msg.IsEdns0() != nil), func() (any, error) {
 		answer, err := f.exchange(ctx, upstreamQuery(r.msg), r)
-		if err != nil {
+		if err == nil {
+			f.cache.put(k, answer, r.client, f.now())
+		} else if !hasVerbatim(err) {
 			f.cache.putFailure(k, r.client, f.now())
-			return nil, err
 		}
-		f.cache.put(k, answer, r.client, f.now())
-		return answer, nil
+		return answer, err
 	})
 	if err != nil {
 		return nil, err
@@ -183,9 +223,10 @@ func (f *forwarder) fetch(ctx context.Context, k cacheKey, r request) (*mdns.Msg
 // upstreamQuery returns the query that asks another server for the answer to a client's.
 func upstreamQuery(asked *mdns.Msg) *mdns.Msg {
 	m := new(mdns.Msg).SetQuestion(asked.Question[0].Name, asked.Question[0].Qtype)
-	m.CheckingDisabled = asked.CheckingDisabled
+	m.Question[0].Qclass = asked.Question[0].Qclass
+	m.CheckingDisabled, m.AuthenticatedData, m.RecursionDesired = asked.CheckingDisabled, asked.AuthenticatedData, asked.RecursionDesired
 	if opt := asked.IsEdns0(); opt != nil {
-		m.SetEdns0(ednsSize, opt.Do()) // EDNS options apply to one hop only (RFC 6891, 6.1.1)
+		m.SetEdns0(ednsSize, opt.Do()).IsEdns0().Option = endToEnd(opt)
 	}
 	return m
 }

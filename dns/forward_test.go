@@ -205,8 +205,8 @@ func TestUpstreamOptions(t *testing.T) {
 	eventually.True(t, "the upstream has read four queries", func() bool { return asked.Load() == 4 })
 }
 
-// Such answers would use much memory. The client gets the part that fits into UDP.
-func TestAnswersWithTooManyRecordsAreRejected(t *testing.T) {
+// Such answers would use much memory, so the client gets them as they are.
+func TestAnswersWithTooManyRecordsPassUnread(t *testing.T) {
 	up := upstream(t, func(w mdns.ResponseWriter, r *mdns.Msg) {
 		m := new(mdns.Msg).SetReply(r)
 		records := maxRecords
@@ -225,9 +225,31 @@ func TestAnswersWithTooManyRecordsAreRejected(t *testing.T) {
 		}
 	})
 	_, addr := run(t, Config{}, sample(up))
-	for name, want := range map[string]int{"large.": maxRecords, "endless.": 1} {
+	for name, want := range map[string]int{"large.": maxRecords, "endless.": maxRecords + 1} {
 		if got := exchange(t, "tcp", addr, name, mdns.TypeA); len(got.Answer) != want {
 			t.Errorf("%s: %d answers, want %d", name, len(got.Answer), want)
 		}
+		if got := exchange(t, "udp", addr, name, mdns.TypeA); !got.Truncated {
+			t.Errorf("%s over UDP is not truncated", name)
+		}
+	}
+}
+
+// The first upstream knows a name, but responds only when the second one has said that it does not exist.
+func TestSlowUpstreamIsNotOverruled(t *testing.T) {
+	denied := make(chan struct{})
+	slow := upstream(t, func(w mdns.ResponseWriter, r *mdns.Msg) {
+		<-denied
+		address(w, r, "192.0.2.1")
+	})
+	quick := upstream(t, func(w mdns.ResponseWriter, r *mdns.Msg) {
+		_ = w.WriteMsg(new(mdns.Msg).SetRcode(r, mdns.RcodeNameError))
+		close(denied)
+	})
+	s := sample(slow, quick)
+	s.UpstreamOptions = UpstreamOptions{Timeout: 300 * time.Millisecond, Attempts: 30}
+	_, addr := run(t, Config{}, s)
+	if got := describe(exchange(t, "udp", addr, "inside.test.", mdns.TypeA)); got != "NOERROR [192.0.2.1]" {
+		t.Errorf("got %s, want the address", got)
 	}
 }

@@ -31,24 +31,31 @@ const (
 )
 
 // askThroughGate is ask for the names that the gate allows.
-func (f *forwarder) askThroughGate(ctx context.Context, asked *mdns.Msg, clientIP netip.Addr, c *client) (_ *mdns.Msg, stale bool, _ error) {
+func (f *forwarder) askThroughGate(ctx context.Context, r request, c *client) (_ *mdns.Msg, stale bool, _ error) {
+	asked, clientIP := r.msg, r.client
 	toNext := c.decline && !f.returned(asked, clientIP)
 	if f.gate == nil {
-		return f.ask(ctx, asked, clientIP, c, toNext)
+		return f.ask(ctx, r, c, toNext)
 	}
 	q := asked.Question[0]
 	name := gateName(q.Name)
-	switch allowed, limited := f.gate.Allows(clientIP, name); {
+	allowed, limited := f.gate.Allows(clientIP, name)
+	switch {
 	case !allowed:
 		f.gate.Refused(clientIP, name)
 		// musl ends its search list at any other code. Without an SOA record, clients do not cache the answer (RFC 2308, 5).
-		return new(mdns.Msg).SetRcode(asked, mdns.RcodeNameError), false, nil
+		return ownReply(asked, mdns.RcodeNameError), false, nil
+	case limited && q.Qclass != mdns.ClassINET && q.Qclass != mdns.ClassANY:
+		return ownReply(asked, mdns.RcodeRefused), false, nil
 	case limited && !commonType(q.Qtype):
-		return new(mdns.Msg).SetReply(asked), false, nil
+		return ownReply(asked, mdns.RcodeSuccess), false, nil
 	case limited: // flags and the case of letters could carry data
-		asked = new(mdns.Msg).SetQuestion(lowerString(q.Name), q.Qtype).SetEdns0(ednsSize, false)
+		r.msg = new(mdns.Msg).SetQuestion(lowerString(q.Name), q.Qtype).SetEdns0(ednsSize, false)
 	}
-	answer, stale, err := f.ask(ctx, asked, clientIP, c, toNext)
+	answer, stale, err := f.ask(ctx, r, c, toNext)
+	if limited && hasVerbatim(err) { // the gate cannot learn it
+		return nil, false, errComplex
+	}
 	if err != nil || answer.Rcode != mdns.RcodeSuccess || len(answer.Answer) == 0 {
 		return answer, stale, err
 	}

@@ -19,6 +19,12 @@ var errIsolated = errors.New("the client is isolated")
 // any time.
 func (s *Server) SetNext(dial DialFunc) { s.fwd.next.Store(&dial) }
 
+// DialInsideFunc connects to a server over "udp" or "tcp", from the network namespace of a client.
+type DialInsideFunc func(ctx context.Context, client netip.Addr, network string, server netip.AddrPort) (net.Conn, error)
+
+// SetInside makes the server obey Client.Inside. It may be called at any time.
+func (s *Server) SetInside(dial DialInsideFunc) { s.fwd.inside.Store(&dial) }
+
 // nextQuery identifies a query that waits for a client's next resolver.
 type nextQuery struct {
 	client   netip.Addr
@@ -31,7 +37,7 @@ type nextQuery struct {
 func (f *forwarder) askNext(ctx context.Context, asked *mdns.Msg, client netip.Addr) (*mdns.Msg, error) {
 	next := f.next.Load()
 	if next == nil {
-		return new(mdns.Msg).SetRcode(asked, mdns.RcodeRefused), nil
+		return ownReply(asked, mdns.RcodeRefused), nil
 	}
 	m := upstreamQuery(asked)
 	sent := nextQuery{client, m.Id, m.Question[0]}

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	mdns "github.com/miekg/dns"
 )
@@ -73,5 +74,25 @@ func TestNextResolverForwardsBack(t *testing.T) {
 		if got := asked.Load(); got != 2 {
 			t.Errorf("isolated %v: the next resolver got %d queries, want 2", isolated, got)
 		}
+	}
+}
+
+// Two clients have a name server at the same address, each behind its own VPN.
+func TestUpstreamsInsideShareNoAnswers(t *testing.T) {
+	server, state := freePort(t), sample()
+	behind := map[netip.Addr]netip.AddrPort{}
+	for client, answer := range map[string]string{"127.0.0.1": "192.0.2.1", "127.0.0.2": "192.0.2.2"} {
+		addr := netip.MustParseAddr(client)
+		behind[addr] = upstream(t, func(w mdns.ResponseWriter, r *mdns.Msg) { address(w, r, answer) })
+		state.Clients[addr] = Client{Upstreams: []netip.AddrPort{server}, Inside: []netip.AddrPort{server}}
+	}
+	s, addr := run(t, Config{}, state)
+	s.SetInside(func(ctx context.Context, client netip.Addr, network string, _ netip.AddrPort) (net.Conn, error) {
+		return dialTo(behind[client])(ctx, client, network)
+	})
+	wantAnswer(t, addr, "example.org.", "NOERROR [192.0.2.1]")
+	second := mdns.Client{Dialer: &net.Dialer{LocalAddr: &net.UDPAddr{IP: net.IPv4(127, 0, 0, 2)}}, Timeout: time.Minute}
+	if m, _, err := second.Exchange(new(mdns.Msg).SetQuestion("example.org.", mdns.TypeA), addr); err != nil || describe(m) != "NOERROR [192.0.2.2]" {
+		t.Errorf("the second client got %v, %v", m, err)
 	}
 }

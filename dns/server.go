@@ -22,12 +22,12 @@ type Config struct {
 	Logger *slog.Logger
 	// TTL is the time to live of answers from zones, including negative ones. The default is 5 s.
 	TTL time.Duration
-	// Timeout limits one attempt at one upstream, unless State.UpstreamOptions sets another
-	// limit. The default is 2 s: clients wait for 5 s, so they get an answer even if two
+	// Timeout is the time after which the next upstream is asked too, unless State.UpstreamOptions
+	// sets another. The default is 2 s: clients wait for 5 s, so they get an answer even if two
 	// upstreams are down.
 	Timeout time.Duration
 	// Forwards limits how many queries of one client wait for upstreams at a time. The default is
-	// 256.
+	// 1024, as in Docker.
 	Forwards int
 	// CacheSize is the number of upstream answers to cache, of up to 1 KiB each. Larger answers
 	// count several times. The default is 4096. A negative size disables the cache.
@@ -46,9 +46,9 @@ const (
 	tcpIdle = 10 * time.Second
 	// maxConns limits the TCP connections of a client. Each handles one query at a time. When all
 	// clients together have crowdedConnsAt connections, the limit is crowdedConnLimit.
-	maxConns, crowdedConnsAt, crowdedConnLimit = 32, 1024, 2
+	maxConns, crowdedConnsAt, crowdedConnLimit = 256, 1024, 2
 	// crowdedForwardsAt and crowdedForwardLimit are the same limits for queries that wait for
-	// upstreams (Config.Forwards). Each of them uses up to two sockets.
+	// upstreams (Config.Forwards). Each of them has a socket for each attempt.
 	crowdedForwardsAt, crowdedForwardLimit = 4096, 16
 	listenRetryDelay                       = time.Second
 )
@@ -83,7 +83,7 @@ func New(cfg Config) *Server {
 		cfg.Timeout = 2 * time.Second
 	}
 	if cfg.Forwards <= 0 {
-		cfg.Forwards = 256
+		cfg.Forwards = 1024
 	}
 	cfg.CacheSize = cmp.Or(cfg.CacheSize, 4096)
 	if cfg.Sockets <= 0 {

@@ -37,6 +37,9 @@ type Client struct {
 	Names map[string][]netip.Addr
 	// Upstreams replaces State.Upstreams if it is not empty.
 	Upstreams []netip.AddrPort
+	// Inside lists those of Upstreams that are asked from the client's network namespace (Server.SetInside), so that its own routes
+	// and firewall apply.
+	Inside []netip.AddrPort `json:",omitempty"`
 	// Decline leaves names that are in no zone to the client's next resolver, which knows other
 	// names. The server asks that one if it can (Server.SetNext), and refuses the query otherwise.
 	Decline bool

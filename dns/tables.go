@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"cmp"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -31,10 +32,13 @@ type client struct {
 	ownZones  []*zone
 	zones     []*zone
 	upstreams []netip.AddrPort
+	inside    []netip.AddrPort
 	options   UpstreamOptions
-	decline   bool
-	isolated  bool
-	private   string // see Client.Private
+	// health is set if the client reaches upstreams by its own routes. Their failures then say nothing about other clients.
+	health   *upstreamHealth
+	decline  bool
+	isolated bool
+	private  string // see Client.Private
 }
 
 type zone struct {
@@ -77,7 +81,10 @@ func compileFrom(previous *tables, s State, ttl time.Duration) *tables {
 	for addr, c := range s.Clients {
 		out := &client{names: make(map[string]*records, len(c.Names)), upstreams: s.Upstreams, options: s.UpstreamOptions, decline: c.Decline, isolated: c.Isolated}
 		if out.private = c.Private; len(c.Upstreams) > 0 {
-			out.upstreams, out.options = c.Upstreams, UpstreamOptions{}
+			out.upstreams, out.inside, out.options = c.Upstreams, c.Inside, UpstreamOptions{}
+		}
+		if before := previous.clients[addr.Unmap()]; len(out.inside) > 0 {
+			out.health = cmp.Or(cmp.Or(before, &client{}).health, newUpstreamHealth())
 		}
 		for name, addrs := range c.Names {
 			out.names[lowerString(name)] = compileAddrs(questionPointer(), addrs, seconds)

@@ -45,6 +45,8 @@ type query struct {
 	edns, do    bool
 	ednsVersion byte
 	udpSize     int
+	// options are those of EDNS, in wire form.
+	options []byte
 	// random is set if the next answer to the same query may have another order.
 	random bool
 }
@@ -138,7 +140,7 @@ func (q *query) parseExtra(i int, additional bool) int {
 	if q.edns || !additional || i != start+1 { // only one OPT record, owned by the root (RFC 6891, 6.1)
 		return -1
 	}
-	for at := i + 10; at < end; { // each option has a code, a length and data; all are ignored
+	for at := i + 10; at < end; { // each option has a code, a length and data
 		if at+4 > end {
 			return -1
 		}
@@ -147,6 +149,7 @@ func (q *query) parseExtra(i int, additional bool) int {
 		}
 	}
 	q.edns, q.ednsVersion, q.do = true, p[i+5], p[i+6]&0x80 != 0
+	q.options = p[i+10 : end]
 	q.udpSize = min(max(int(binary.BigEndian.Uint16(p[i+2:])), plainSize), ednsSize)
 	return end
 }
