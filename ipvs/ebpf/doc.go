@@ -38,15 +38,15 @@
 //
 // # Limits
 //
+// The table in docs/like-docker.md has these for users.
+//
 //   - IPv6 packets with more than four extension headers are not balanced.
+//   - Fragments that arrive before the first one of their packet are lost, except those of datagrams from outside with Config.Admit.
 //   - A UDP socket that talks to a task both directly and through a VIP gets all answers from the VIP.
 //   - Answers are ambiguous if a container connects to a task directly, and then through a VIP from the same
 //     source port, with translation by packets. In the other order, the second connection gets another source port.
-//   - A UDP socket of the node gets no answers if its own port is published.
-//   - Fragments that arrive before the first one of their packet are lost.
 //   - ICMP errors do not reach a task if its node changed the connection's source port, because the same client
 //     port came through two nodes at once.
-//   - Containers that are not on the mesh network, such as those on Docker's own bridge, are not balanced.
 package ebpf
 
 // The 32-bit system headers come from where Debian puts them on amd64; nothing

@@ -51,6 +51,9 @@ static __always_inline int has_ipsec(void)
 	return on && *on & SWITCH_OUTPUT;
 }
 
+/* Mark of answers that get the address and port which their client has called: overlay/nft/firewall/redirect.go. */
+#define REDIRECTED_MARK 0x6d726564
+
 /* to_client sends the answer of a published port, s->out, to its client. */
 static __always_inline int to_client(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_stage hook)
 {
@@ -62,8 +65,8 @@ static __always_inline int to_client(struct __sk_buff *skb, struct scratch *s, c
 	}
 	if (f->flags & FLOW_FROM_LO)
 		return to_self(skb);
-	if (has_ipsec()) {
-		skb->mark = MESH_OUTPUT_MARK;
+	if (f->ifindex == LO_IFINDEX || has_ipsec()) {
+		skb->mark = f->ifindex == LO_IFINDEX ? REDIRECTED_MARK : MESH_OUTPUT_MARK;
 		return to_self(skb);
 	}
 	s->ifindex = f->ifindex;

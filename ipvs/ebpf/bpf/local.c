@@ -3,11 +3,14 @@
  * Translation at sockets: VIPs for containers (socket.h), and published ports on 127.0.0.1 for processes
  * of the node. When such a process connects to 127.0.0.1, it gets a connection to the node's own
  * address, where balance_local sees its packets. It still sees 127.0.0.1 as its peer. A UDP socket
- * that connected before the port was published keeps its loopback address, and balance_local translates its packets.
+ * that connected before the port was published keeps its loopback address, and balance_local translates its packets. It also does so
+ * for sendto(), since only connection tracking can tell a request from a response to a socket with such a port.
  *
  * The programs are attached to the cgroup root, so they see all sockets of the machine. They change only those
  * in the node's network namespace, and those of its containers. So containers keep their own loopback
  * addresses, and several nodes can run on one machine.
+ *
+ * Other loopback addresses, such as the 127.0.1.1 of Debian's host name, are replaced too, unless a process listens there.
  *
  * ::1 is replaced by the node's IPv6 address, or by its IPv4 address if it has none or the port is published for
  * IPv4 only. The latter is not possible for sendto() on unconnected sockets, where the kernel allows no change
@@ -85,13 +88,36 @@ static __always_inline void note_asked(struct bpf_sock_addr *ctx, const struct m
 	}
 }
 
+static __always_inline int is_loopback4(const struct mesh_addr *a)
+{
+	return is_v4(a) && bpf_ntohl(a->w[3]) >> 24 == 127;
+}
+
+/* has_listener reports whether a process would get what the socket sends to an IPv4 address, as systemd-resolved does at 127.0.0.53. */
+static __always_inline int has_listener(struct bpf_sock_addr *ctx, __be32 addr)
+{
+	struct bpf_sock_tuple to = { .ipv4 = { .daddr = addr, .dport = (__be16)ctx->user_port } };
+	struct bpf_sock *sk;
+
+	if (ctx->protocol == IPPROTO_TCP)
+		sk = bpf_sk_lookup_tcp(ctx, &to, sizeof(to.ipv4), BPF_F_CURRENT_NETNS, 0);
+	else
+		sk = bpf_sk_lookup_udp(ctx, &to, sizeof(to.ipv4), BPF_F_CURRENT_NETNS, 0);
+	if (!sk)
+		return 0;
+	bpf_sk_release(sk);
+	return 1;
+}
+
 /* loopback_target returns the IPv4 address that replaces a loopback address, or zero if it stays. */
 static __always_inline __be32 loopback_target(struct bpf_sock_addr *ctx, const struct mesh_addr *asked)
 {
-	struct mesh_addr loopback = v4_mapped(LOOPBACK4);
+	struct mesh_addr loopback = is_v4(asked) ? *asked : v4_mapped(LOOPBACK4);
 	struct node *n = this_node();
 
 	if (!is_node_port(ctx, n) || !n->addr4 || !on_loopback(ctx, n, &loopback, 0))
+		return 0;
+	if (loopback.w[3] != LOOPBACK4 && has_listener(ctx, loopback.w[3]))
 		return 0;
 	note_asked(ctx, asked);
 	return n->addr4;
@@ -196,7 +222,7 @@ static __always_inline int back4(struct bpf_sock_addr *ctx)
 
 	/* An IPv6 socket that connected to ::1 gets 127.0.0.1: this program can only return IPv4 addresses. */
 	if (a) {
-		ctx->user_ip4 = LOOPBACK4;
+		ctx->user_ip4 = is_v4(a) ? a->w[3] : LOOPBACK4;
 		return ALLOW;
 	}
 	p = asked_for(ctx, &peer);
@@ -258,7 +284,7 @@ int local_connect4(struct bpf_sock_addr *ctx)
 	struct mesh_addr want = addr4_of(ctx);
 	struct socket_peer to;
 
-	if (want.w[3] == LOOPBACK4)
+	if (is_loopback4(&want))
 		lead4(ctx);
 	else if (!connects(ctx, &want, &to))
 		set_peer4(ctx, &to);
@@ -273,8 +299,8 @@ int local_sendmsg4(struct bpf_sock_addr *ctx)
 	struct mesh_addr want = addr4_of(ctx);
 	struct socket_peer to;
 
-	if (want.w[3] == LOOPBACK4)
-		return lead4(ctx);
+	if (is_loopback4(&want))
+		return want.w[3] == LOOPBACK4 ? ALLOW : lead4(ctx);
 	if (!to_backend(ctx, &want, &to))
 		set_peer4(ctx, &to);
 	return ALLOW;
@@ -298,7 +324,7 @@ int local_connect6(struct bpf_sock_addr *ctx)
 	struct mesh_addr want = addr6_of(ctx);
 	struct socket_peer to;
 
-	if ((is_v4(&want) && want.w[3] == LOOPBACK4) || is_loopback6(&want))
+	if (is_loopback4(&want) || is_loopback6(&want))
 		lead6(ctx, &want);
 	else if (!connects(ctx, &want, &to))
 		set_peer6(ctx, &to);
@@ -313,11 +339,7 @@ int local_sendmsg6(struct bpf_sock_addr *ctx)
 	struct mesh_addr want = addr6_of(ctx);
 	struct socket_peer to;
 
-	if (is_loopback6(&want)) {
-		to_addr6(ctx, &want);
-		return ALLOW;
-	}
-	if (!to_backend(ctx, &want, &to))
+	if (!is_loopback6(&want) && !to_backend(ctx, &want, &to))
 		set_peer6(ctx, &to);
 	return ALLOW;
 }

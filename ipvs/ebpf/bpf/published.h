@@ -11,6 +11,16 @@
 #include "refuse.h"
 #include "vip.h"
 
+/*
+ * The kernel's connection tracking does not know our flows, so the filter takes each datagram that it sees for a new one. The pause between two
+ * keeps a flow below limits such as that of "ufw limit", which is six in 30 seconds.
+ */
+#define ASK_SECONDS 15
+#define ASK_JIFFIES 4
+/* The FORWARD entry of a UDP flow has these in place of the state of TCP: seconds since boot, and jiffies or zero. */
+#define ADMITTED_AT(f) ((f)->tracking.fin[0])
+#define ASKED_AT(f) ((f)->tracking.fin[1])
+
 static __always_inline int is_node_addr(const struct mesh_addr *a, __u16 from)
 {
 	__u32 *what = bpf_map_lookup_elem(&node_addrs, a);
@@ -19,15 +29,15 @@ static __always_inline int is_node_addr(const struct mesh_addr *a, __u16 from)
 }
 
 /*
- * loopback_source returns the address that tasks see if a process of the node sends a datagram to 127.0.0.1 or ::1, or zero for other
- * packets. Such a socket was not translated when it connected: see local.c.
+ * loopback_source returns the address that tasks see if a process of the node sends to 127.0.0.1 or ::1, or zero for other packets.
+ * Such a socket has connected before the port was published (see local.c), or a rule has redirected its connection.
  */
 static __always_inline struct mesh_addr loopback_source(const struct packet *p, __u16 from)
 {
 	struct mesh_addr none = {}, loopback = p->v6 ? LOOPBACK6 : v4_mapped(LOOPBACK4);
 	struct node *n = this_node();
 
-	if (!(from & FLOW_FROM_LO) || p->proto != IPPROTO_UDP || !n || !same_addr(&p->dst, &loopback))
+	if (!(from & FLOW_FROM_LO) || !n || !same_addr(&p->dst, &loopback))
 		return none;
 	if (p->v6)
 		return n->addr6;
@@ -93,7 +103,7 @@ static __always_inline int returns_directly(const struct scratch *s, const struc
 	struct backend_key k = { .service = s->flow.service, .addr = s->flow.dst, .port = s->flow.backend_port };
 	__u32 *own, *state;
 
-	if (from || s->layer3 || s->retried || !(service->local & SERVICE_RETURN))
+	if (from || s->layer3 || s->retried || s->ifindex == LO_IFINDEX || !(service->local & SERVICE_RETURN))
 		return 0;
 	own = bpf_map_lookup_elem(&node_addrs, &s->p.dst);
 	if (!own || *own != NODE_ADDR_TUNNEL)
@@ -137,6 +147,8 @@ static __always_inline int enter(struct __sk_buff *skb, struct scratch *s, __u16
 	if (returns_directly(s, service, from)) /* this node sees no answers, so it must not wait for them */
 		s->flow.flags |= FLOW_RETURN | FLOW_ACCEPTED;
 	s->flow.ifindex = s->ifindex;
+	if (s->p.proto == IPPROTO_UDP)
+		ADMITTED_AT(&s->flow) = now();
 	return 0;
 }
 
@@ -148,18 +160,60 @@ static __always_inline int not_entered(struct __sk_buff *skb, struct scratch *s,
 	return verdict == TC_ACT_SHOT || hook == MESH_BALANCE_CONTAINER ? verdict : to_client(skb, s, &s->flow, hook);
 }
 
+/* needs_filter reports whether a packet is from outside, and the host's packet filter has not seen it. */
+static __always_inline int needs_filter(const struct scratch *s, __u16 from)
+{
+	struct node *n = this_node();
+
+	return !from && !s->admitted && n && n->flags & NODE_ADMIT;
+}
+
+static __always_inline __u32 admit_priority(const struct scratch *s)
+{
+	return ADMIT | (s->layer3 ? ADMIT_LAYER3 : 0) | (s->ifindex & ADMIT_IFINDEX);
+}
+
 /*
  * ask_filter passes the first packet of a connection from outside to the host's packet filter. If no rule for the
- * node's own ports denies it, our last rule sends it to lo, where it enters. Later packets do not pass the filter.
+ * node's own ports denies it, our last rule sends it to lo, where it enters. Later packets of TCP do not pass the filter.
  */
 static __always_inline int ask_filter(struct __sk_buff *skb, struct scratch *s, __u16 from)
 {
-	struct node *n = this_node();
 	struct service_key key;
 
-	if (from || s->admitted || !n || !(n->flags & NODE_ADMIT) || !enters(s) || !takes_connections(serves(s, from, &key)))
+	if (!needs_filter(s, from) || !enters(s) || !takes_connections(serves(s, from, &key)))
 		return 0;
-	skb->priority = ADMIT | (s->layer3 ? ADMIT_LAYER3 : 0) | (skb->ifindex & ADMIT_IFINDEX);
+	skb->priority = admit_priority(s);
+	return 1;
+}
+
+/*
+ * ask_again passes one datagram of the known flow f to the filter from time to time, since a client may use one port forever. If that does
+ * not return, all others follow it, so a ban stops them. Fragmented datagrams always go there, see from_node. Verified by itself, see choose.
+ */
+__noinline int ask_again(struct __sk_buff *skb, struct flow *f, __u32 from)
+{
+	struct scratch *s = get_scratch();
+	__u32 jiffies;
+
+	if (!s || !f)
+		return 0;
+	if (s->admitted) {
+		ADMITTED_AT(f) = now();
+		ASKED_AT(f) = 0;
+	}
+	if (!needs_filter(s, from))
+		return 0;
+	if (!s->p.first) {
+		if (now() - ADMITTED_AT(f) < ASK_SECONDS)
+			return 0;
+		jiffies = bpf_jiffies64() | 1;
+		if (!ASKED_AT(f))
+			ASKED_AT(f) = jiffies;
+		else if (jiffies - ASKED_AT(f) <= ASK_JIFFIES) /* it is still on its way */
+			return 0;
+	}
+	skb->priority = admit_priority(s);
 	return 1;
 }
 
@@ -180,6 +234,22 @@ static __always_inline __u16 note_device(struct __sk_buff *skb, struct scratch *
 	s->admitted = 1;
 	skb->priority = 0;
 	return from & ~FLOW_FROM_LO;
+}
+
+/*
+ * forget_sum makes the kernel forget a sum of the whole packet, which it has from connection tracking. The copy to lo decrements the hop limit
+ * of IPv6 without updating that sum, so a task would drop the datagram. Only a change of the length has this effect. A packet that is too long
+ * for that gets its sum corrected, which would be wrong on a kernel that does so itself. Verified by itself, see choose.
+ */
+__noinline int forget_sum(struct __sk_buff *skb)
+{
+	__u32 length = skb->len;
+
+	if (bpf_csum_update(skb, 0) < 0)
+		return 0;
+	if (bpf_skb_change_tail(skb, length + 1, 0))
+		return bpf_csum_update(skb, ~(__u32)bpf_htons(1)) < 0;
+	return bpf_skb_change_tail(skb, length, 0);
 }
 
 /*
@@ -206,15 +276,17 @@ static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u
 			return forward(skb, hook);
 		}
 		again = fit == AGAIN;
-		if (!again) {
-			asked_on(s, f);
-			if (touch(s, f, CLIENT))
-				return drop(DROP_TABLE_FULL);
-		}
+	} else if (from & FLOW_FROM_LO && (skb->priority & ADMIT_MASK) == TO_NODE) {
+		return forward(skb, hook);
 	}
-	if (!f || again) {
-		if (ask_filter(skb, s, from)) /* no entry is created before the filter has accepted it */
-			return too_long ? too_big(skb, &s->p, limit) : forward(skb, hook);
+	/* No entry is created or renewed before the filter has accepted the packet. */
+	if (f && !again ? s->p.proto == IPPROTO_UDP && ask_again(skb, f, from) : ask_filter(skb, s, from))
+		return too_long ? too_big(skb, &s->p, limit) : forward(skb, hook);
+	if (f && !again) {
+		asked_on(s, f);
+		if (touch(s, f, CLIENT))
+			return drop(DROP_TABLE_FULL);
+	} else {
 		if (f)
 			forget(s, f);
 		left = enter(skb, s, from);
@@ -228,6 +300,8 @@ static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u
 	}
 	if (too_long && !s->admitted)
 		return too_big(skb, &s->p, limit);
+	if (s->admitted && s->p.v6 && !skb->gso_size)
+		forget_sum(skb);
 	note = note_of(s, f);
 	if (rewrite(skb, &s->p, f))
 		return drop(DROP_REWRITE);
@@ -292,7 +366,13 @@ static __always_inline int from_node(struct __sk_buff *skb, __u16 from, enum mes
 		return forward(skb, hook);
 	if (s->p.unknown || !is_published(s->p.dport, s->p.proto) || !(is_node_addr(&s->p.dst, from) || to_loopback(&s->p, from)))
 		return forward(skb, hook);
-	remember(s, 0, &s->p.src, 1);
+	/* The kernel puts fragments together in any order. It sends them to lo in their own, if the first one has asked the filter. */
+	if (!from && s->p.proto == IPPROTO_UDP && n->flags & NODE_ADMIT) {
+		if (s->p.later)
+			return forward(skb, hook);
+	} else {
+		remember(s, 0, &s->p.src, 1);
+	}
 	return ingress(skb, s, n->mesh_vni, note_device(skb, s, from), hook);
 }
 

@@ -9,6 +9,12 @@
 #include "../../../overlay/datapath/bpf/stage/refuse.h"
 #include "related.h"
 
+/* to_sender sends the packet out of the device on which it came in. Inlined, clang may keep a pointer into skb, which the verifier refuses. */
+__noinline int to_sender(struct __sk_buff *skb)
+{
+	return bpf_redirect(skb->ifindex, 0);
+}
+
 static __always_inline int swap_addrs(struct __sk_buff *skb, const struct packet *p)
 {
 	__be32 addrs[2] = { p->dst.w[3], p->src.w[3] };
@@ -82,7 +88,7 @@ static __always_inline int into_too_big(struct __sk_buff *skb, const struct pack
 
 static __always_inline int too_big(struct __sk_buff *skb, const struct packet *p, __u32 limit)
 {
-	return into_too_big(skb, p, &p->src, &p->dst, limit) ? TC_ACT_SHOT : bpf_redirect(skb->ifindex, 0);
+	return into_too_big(skb, p, &p->src, &p->dst, limit) ? TC_ACT_SHOT : to_sender(skb);
 }
 
 #endif

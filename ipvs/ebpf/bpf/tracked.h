@@ -35,7 +35,7 @@ struct flow {
 	__u32 seen;    /* time of the last packet, in seconds since boot; FORWARD: of the client */
 	/* TCP: acknowledgement that completes the handshake; zero until the backend's SYN|ACK was seen. UDP: when FLOW_SHARED ends. */
 	__be32 awaited;
-	struct tracking tracking; /* REVERSE only */
+	struct tracking tracking; /* REVERSE only, but see ask_again */
 };
 
 _Static_assert(sizeof(struct flow) <= 88, "an entry must fit into 192 bytes of the kernel");

@@ -15,7 +15,7 @@ static __always_inline int not_kept(struct __sk_buff *skb, struct scratch *s, in
 		return drop(DROP_NO_ENTRY);
 	refused(s->flow.service, DROP_TABLE_FULL);
 	drop(DROP_TABLE_FULL);
-	return s->p.proto != IPPROTO_TCP || syn_to_reset(skb) ? TC_ACT_SHOT : bpf_redirect(skb->ifindex, 0);
+	return s->p.proto != IPPROTO_TCP || syn_to_reset(skb) ? TC_ACT_SHOT : to_sender(skb);
 }
 
 /* begin creates the entries of the connection s->key, s->flow, and forwards its first packet. */
