@@ -27,6 +27,8 @@ type Config struct {
 	// KeepFirewall leaves the host's firewall unchanged, except for DOCKER-USER, even if it drops by
 	// default what containers and published ports need.
 	KeepFirewall bool
+	// DockerUser lets the chain DOCKER-USER of iptables decide about published ports. It needs Admit, and has no effect with KeepFirewall.
+	DockerUser bool
 	// KeyFile holds this node's WireGuard keys. If it is empty they live as long as the process.
 	KeyFile string
 	// WireGuardPort is the UDP port of encrypted packets, or 0 for 51820. The next port is used

@@ -54,8 +54,10 @@ type hostInfo struct {
 	ipsec bool
 	// output says that packets can take the kernel's output path, so that these policies apply.
 	output bool
-	// admit is Config.Admit.
-	admit bool
+	// admit is Config.Admit. redirect says that the kernel also supports the rules for redirected connections.
+	admit, redirect bool
+	// deciding are the chains that must call DOCKER-USER for published ports.
+	deciding map[firewall.Opening]bool
 	// ports are the containers' interfaces.
 	ports []port
 }

@@ -22,6 +22,10 @@ func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
 		return hostInfo{}, err
 	}
 	host := hostInfo{mtu: defaultMTU, admit: k.cfg.Admit, wireguard: map[string]wgDevice{}, ports: k.portsOf(devices)}
+	if k.redirect == nil {
+		k.redirect = new(k.cfg.Admit && firewall.CanRedirect())
+	}
+	host.redirect = *k.redirect
 	for _, d := range devices {
 		switch {
 		case d.Name == link.VXLANName && d.Up && d.VXLANPort == s.VXLANPort:
@@ -80,8 +84,16 @@ func (k *linuxKernel) firewall(host *hostInfo, fresh bool) (err error) {
 	if host.keepFirewall = k.cfg.KeepFirewall; host.keepFirewall {
 		return nil
 	}
-	host.closed = k.Closed
+	k.noteFirewall(host)
 	return nil
+}
+
+// noteFirewall adds what the last reading of the host's firewall has found.
+func (k *linuxKernel) noteFirewall(host *hostInfo) {
+	host.closed = k.Closed
+	if k.cfg.DockerUser {
+		host.deciding = k.Deciding
+	}
 }
 
 // policies reads whether there are IPsec policies. They may be many, and are only read if fresh.
@@ -170,7 +182,7 @@ func (k *linuxKernel) read(host *hostInfo) (object.Set, error) {
 		return a.ID, ok
 	})
 	if err == nil && !host.keepFirewall {
-		host.closed = k.Closed
+		k.noteFirewall(host)
 	}
 	return current, err
 }

@@ -20,7 +20,7 @@ type kernel interface {
 	host(s State, fresh bool) (hostInfo, error)
 	// ports reads the containers' interfaces only.
 	ports() ([]port, error)
-	// read reads all objects. It also updates host.closed, which comes from the same listing of rules.
+	// read reads all objects. It also updates host.closed and host.deciding, which come from the same listing of rules.
 	read(host *hostInfo) (object.Set, error)
 	// Do makes one change.
 	Do(object.Op) error
@@ -54,6 +54,8 @@ type linuxKernel struct {
 	wireguard *wireguard.Client
 	// filtered says that packets pass the stages of network policy, or are about to.
 	filtered bool
+	// redirect says that the kernel supports firewall.PutRedirect. It is nil until that was tried.
+	redirect *bool
 
 	// The rest is remembered from the last complete reading, since it takes long or is needed between readings.
 

@@ -31,6 +31,7 @@ func (o *Overlay) Run(ctx context.Context) error {
 	others.Go(func() { o.watch(ctx, link.Watch) })
 	others.Go(func() { o.watch(ctx, nft.Watch) })
 	others.Go(func() { o.watch(ctx, link.WatchIPsec) })
+	others.Go(func() { o.watch(ctx, link.WatchRules) })
 	if o.cfg.Relay != nil {
 		others.Go(func() { o.watch(ctx, o.cfg.Relay.Watch) })
 	}

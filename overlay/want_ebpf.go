@@ -182,9 +182,19 @@ func wantAccept(w object.Set, s State, host hostInfo) {
 				w[object.Accept{V6: v6}] = firewall.AcceptsAll
 			}
 			if n.Mesh && host.admit {
-				w[object.Admit{V6: v6}] = object.Present{}
+				wantAdmit(w, host, v6)
 			}
 		}
+	}
+}
+
+func wantAdmit(w object.Set, host hostInfo, v6 bool) {
+	w[object.Admit{V6: v6}] = object.Present{}
+	if host.redirect {
+		w[object.Redirect{V6: v6}] = object.Present{}
+	}
+	for input := range host.deciding {
+		w[object.UserMarks{}], w[object.UserCall{Input: input}] = object.Present{}, true
 	}
 }
 
@@ -200,7 +210,7 @@ func wantEBPFPort(w object.Set, s State, p port) {
 		w[object.Endpoint{Key: key}] = datapath.LocalEndpoint(p.ifindex, mac)
 		if p.Mesh {
 			w[object.Neighbour{Key: link.Neighbour{Ifindex: p.ifindex, Addr: a.Addr()}}] = mac
-			w[object.Route{To: a.Addr()}] = link.Route{Ifindex: p.ifindex, Source: s.gatewayFor(p.VNI, a)}
+			w[object.Route{To: a.Addr()}] = link.Route{Ifindex: p.ifindex, Source: s.gatewayFor(p.VNI, a), First: true}
 		}
 	}
 	w[object.NoARP{ID: p.ID}] = mac

@@ -172,6 +172,15 @@ func (d *Driver) DialEngineResolver(ctx context.Context, container netip.Addr, n
 	if network == "tcp" {
 		dialer.LocalAddr = net.TCPAddrFromAddrPort(from)
 	}
+	return d.dial(ctx, container, dialer, network, netip.AddrPortFrom(nft.EngineResolver, 53))
+}
+
+// DialFrom connects to a server from the container that has an address on the mesh network.
+func (d *Driver) DialFrom(ctx context.Context, container netip.Addr, network string, server netip.AddrPort) (net.Conn, error) {
+	return d.dial(ctx, container, net.Dialer{}, network, server)
+}
+
+func (d *Driver) dial(ctx context.Context, container netip.Addr, dialer net.Dialer, network string, to netip.AddrPort) (net.Conn, error) {
 	for _, e := range d.store.endpoints(func(e endpoint) bool {
 		return e.Mesh && slices.ContainsFunc(e.Addrs, func(p netip.Prefix) bool { return p.Addr() == container })
 	}) {
@@ -182,7 +191,7 @@ func (d *Driver) DialEngineResolver(ctx context.Context, container netip.Addr, n
 		if err != nil {
 			return nil, err
 		}
-		conn, err := link.Dial(ctx, ns, dialer, network, netip.AddrPortFrom(nft.EngineResolver, 53))
+		conn, err := link.Dial(ctx, ns, dialer, network, to)
 		_ = ns.Close()
 		return conn, err
 	}

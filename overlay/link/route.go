@@ -16,21 +16,29 @@ type Route struct {
 	Ifindex int
 	// Source is the source address of the node's own packets. It may be unset.
 	Source netip.Addr
+	// First puts a copy of the route into the table "local". The kernel consults that before the tables of other programs, in which a
+	// VPN may have a default route. A routing rule would not do, since one that is added later comes before it.
+	First bool
 }
 
 // Routes lists the routes that PutRoute created, by destination.
 func (c *Netlink) Routes() (map[netip.Addr]Route, error) {
 	routes, err := dump(func() ([]netlink.Route, error) {
-		return c.h.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL)
+		return c.h.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list routes: %w", err)
 	}
-	out := map[netip.Addr]Route{}
+	out, copies := map[netip.Addr]Route{}, map[netip.Addr]Route{}
 	for _, r := range routes {
-		if r.Dst != nil {
-			out[addr(r.Dst.IP)] = Route{Ifindex: r.LinkIndex, Source: addr(r.Src)}
+		in := map[int]map[netip.Addr]Route{unix.RT_TABLE_MAIN: out, unix.RT_TABLE_LOCAL: copies}[r.Table]
+		if in != nil && r.Dst != nil && r.Type == unix.RTN_UNICAST {
+			in[addr(r.Dst.IP)] = Route{Ifindex: r.LinkIndex, Source: addr(r.Src)}
 		}
+	}
+	for to, r := range copies {
+		r.First = out[to] == r
+		out[to] = r
 	}
 	return out, nil
 }
@@ -45,7 +53,11 @@ func (c *Netlink) PutRoute(to netip.Addr, r Route) error {
 	if r.Source.IsValid() {
 		route.Src = r.Source.AsSlice()
 	}
-	if err := c.h.RouteReplace(route); err != nil {
+	err := c.h.RouteReplace(route)
+	if route.Table = unix.RT_TABLE_LOCAL; err == nil && r.First {
+		err = c.h.RouteReplace(route)
+	}
+	if err != nil {
 		return fmt.Errorf("route to %s: %w", to, err)
 	}
 	return nil
@@ -65,7 +77,9 @@ func (c *Netlink) enableIPv6At(a netip.Addr, ifindex int) error {
 
 // DeleteRoute removes our route to an address. A missing route is no error.
 func (c *Netlink) DeleteRoute(to netip.Addr) error {
-	if err := c.deleteRoute(hostRoute(to)); err != nil {
+	first := hostRoute(to)
+	first.Table = unix.RT_TABLE_LOCAL
+	if err := errors.Join(c.deleteRoute(first), c.deleteRoute(hostRoute(to))); err != nil {
 		return fmt.Errorf("delete route to %s: %w", to, err)
 	}
 	return nil

@@ -2,11 +2,13 @@ package link
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
@@ -118,4 +120,23 @@ func (c *Netlink) Rules() (out []Rule, err error) {
 		}
 	}
 	return out, nil
+}
+
+// WatchRules calls changed when it has subscribed, and whenever routing rules change. systemd-networkd deletes those of other programs
+// when it starts. WatchRules returns when ctx ends or netlink refuses.
+func WatchRules(ctx context.Context, changed func()) error {
+	s, err := nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_IPV4_RULE, unix.RTNLGRP_IPV6_RULE)
+	if err != nil {
+		return fmt.Errorf("watch routing rules: %w", err)
+	}
+	defer s.Close()
+	defer context.AfterFunc(ctx, s.Close)()
+	for err == nil {
+		changed()
+		_, _, err = s.Receive()
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return fmt.Errorf("watch routing rules: %w", err)
 }

@@ -33,5 +33,8 @@ func concerns(e *nftables.MonitorEvent) bool {
 // isWatched reports whether t is a table that the overlay restores. The load balancer watches its own tables, which
 // change all the time.
 func isWatched(t *nftables.Table) bool {
-	return t != nil && slices.Contains([]string{Table, firewall.AdmitTable, OutputTable, firewall.OpenTable, firewall.NodesTable, TunnelTable, SourceTable, TransitTable, bridge.EdgeTable, EgressTable, bridge.ArriveTable}, t.Name)
+	return t != nil && slices.Contains([]string{
+		Table, OutputTable, TunnelTable, SourceTable, TransitTable, EgressTable, bridge.EdgeTable, bridge.ArriveTable,
+		firewall.AdmitTable, firewall.RedirectTable, firewall.UserTable, firewall.OpenTable, firewall.NodesTable,
+	}, t.Name)
 }

@@ -31,6 +31,8 @@ type Kernel struct {
 	generation uint32
 	// Closed are the chains of the host's firewall that drop by default what the overlay needs.
 	Closed map[firewall.Opening]firewall.Passes
+	// Deciding is that of firewall.Defaults.
+	Deciding map[firewall.Opening]bool
 	// owned are such chains that we cannot change, and that a warning has been logged for.
 	owned map[firewall.Opening]firewall.Passes
 }
@@ -114,6 +116,6 @@ func (k *Kernel) ReadFirewall() (firewall.Defaults, error) {
 			k.log.Warn("host firewall drops packets that containers need, and its rules cannot be changed", "chain", place, "remedy", "meshctl doctor")
 		}
 	}
-	k.Closed, k.owned = found.Closed, found.Owned
+	k.Closed, k.Deciding, k.owned = found.Closed, found.Deciding, found.Owned
 	return found, nil
 }

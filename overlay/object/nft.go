@@ -23,6 +23,9 @@ type (
 	OpenFor    struct{ Addr netip.Addr }        // Present
 	Admit      struct{ V6 bool }                // Present
 	Output     struct{ V6 bool }                // Present
+	Redirect   struct{ V6 bool }                // Present
+	UserMarks  struct{}                         // Present
+	UserCall   struct{ Input firewall.Opening } // bool: no rule accepts packets before it
 	// Edge and the following exist only with DriverBridge.
 	Edge    struct{}                       // bridge.Edge
 	Source  struct{ Source bridge.Source } // Present: the container may send from this address
@@ -95,6 +98,25 @@ func (o Admit) put(*Kernel, any) error    { return firewall.PutAdmit(o.V6) }
 func (o Admit) remove(*Kernel, any) error { return firewall.DeleteAdmit(o.V6) }
 func (Admit) describe() (kind, name string) {
 	return "admit", "rule for published ports at the end of the input hook"
+}
+
+func (Redirect) rank() rank                  { return rankAdmit }
+func (o Redirect) put(*Kernel, any) error    { return firewall.PutRedirect(o.V6) }
+func (o Redirect) remove(*Kernel, any) error { return firewall.DeleteRedirect(o.V6) }
+func (Redirect) describe() (kind, name string) {
+	return "admit", "rules for connections that the host redirects to published ports"
+}
+
+func (UserMarks) rank() rank                    { return rankOpen }
+func (UserMarks) put(*Kernel, any) error        { return firewall.PutUserMarks() }
+func (UserMarks) remove(*Kernel, any) error     { return firewall.DeleteUserMarks() }
+func (UserMarks) describe() (kind, name string) { return "admit", "marks for DOCKER-USER" }
+
+func (UserCall) rank() rank                  { return rankUserCall }
+func (o UserCall) put(*Kernel, any) error    { return firewall.PutCall(o.Input) }
+func (o UserCall) remove(*Kernel, any) error { return firewall.DeleteCall(o.Input) }
+func (o UserCall) describe() (kind, name string) {
+	return "admit", "rule that calls DOCKER-USER in " + o.Input.String()
 }
 
 func (Output) rank() rank                  { return rankOutput }
@@ -218,6 +240,13 @@ func (k *Kernel) readAccept(current Set) error {
 		if admits {
 			current[Admit{v6}] = Present{}
 		}
+		redirects, err := firewall.Redirects(v6)
+		if err != nil {
+			return err
+		}
+		if redirects {
+			current[Redirect{v6}] = Present{}
+		}
 		outputs, err := nft.Outputs(v6)
 		if err != nil {
 			return err
@@ -238,11 +267,18 @@ func (k *Kernel) readOpenings(current Set) error {
 	for place, passes := range found.Held {
 		current[Opening{place}] = passes
 	}
+	for input, first := range found.Calling {
+		current[UserCall{input}] = first
+	}
+	marks, marksErr := firewall.MarksForUser()
+	if marks {
+		current[UserMarks{}] = Present{}
+	}
 	open, there, err := firewall.OpenOf()
 	if there {
 		current[Open{}] = open
 	}
-	return err
+	return errors.Join(marksErr, err)
 }
 
 // readEdge reads the rules of DriverBridge.

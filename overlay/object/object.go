@@ -83,6 +83,7 @@ const (
 	rankOpen
 	rankNodePorts
 	rankOpenFor
+	rankUserCall
 	rankOpening
 	rankAdmit
 	rankMTU

@@ -23,6 +23,16 @@ type Arrival struct {
 	// Source is the source address with which the peer's tunnel packets reached this machine, whether they were accepted or not. It
 	// is unset if none did.
 	Source netip.Addr `json:",omitzero"`
+	// LosesTCP says that the peer has also sent TCP with an offloaded checksum, and that this did not arrive intact.
+	LosesTCP bool `json:",omitempty"`
+}
+
+// seen is what has arrived so far.
+type seen struct {
+	Arrival
+	// announced counts the full packets whose sender also sends TCP.
+	announced int
+	tcp       bool
 }
 
 // String describes the arrival for people.
@@ -50,6 +60,8 @@ type message struct {
 	full bool
 	// to is read by send_probe in datapath/bpf/from_outside.h.
 	to netip.Addr
+	// withTCP says that the sender also sends the packets of tcp.go.
+	withTCP bool
 }
 
 // appendTo appends the message to b, and zeros until b has a length.
@@ -61,6 +73,9 @@ func (m message) appendTo(b []byte, length int) []byte {
 	b = append(append(b, magic...), from[:]...)
 	b = append(binary.BigEndian.AppendUint32(b, uint32(m.size)), full)
 	b = append(b, to[:]...)
+	if m.withTCP {
+		b = append(b, 1)
+	}
 	return append(b, make([]byte, max(0, length-len(b)))...)
 }
 
@@ -73,6 +88,7 @@ func parseMessage(b []byte) (m message, ok bool) {
 	if b = b[short:]; len(b) >= 16 && [16]byte(b) != [16]byte{} {
 		m.to = netip.AddrFrom16([16]byte(b)).Unmap()
 	}
+	m.withTCP = len(b) > 16 && b[16] == 1
 	return m, true
 }
 
@@ -83,30 +99,32 @@ type tap struct {
 	protocol uint16
 	offset   int
 	// note records a message. It also gets the whole packet.
-	note func(a *Arrival, m message, packet []byte)
+	note func(a *seen, m message, p received)
 }
 
-func noteAccepted(a *Arrival, m message, _ []byte) {
+func noteAccepted(a *seen, m message, _ received) {
 	a.Small, a.Full, a.Size = a.Small || !m.full, a.Full || m.full, m.size
+	if m.full && m.withTCP {
+		a.announced++
+	}
 }
 
 // exchange calls send for each peer repeatedly until ctx ends, and returns what the taps have received from each of them.
 func exchange(ctx context.Context, local netip.Addr, taps []tap, send map[netip.Addr]func(round int, full bool)) (map[netip.Addr]Arrival, error) {
 	var mu sync.Mutex
-	arrived := make(map[netip.Addr]Arrival, len(send))
+	arrived := make(map[netip.Addr]*seen, len(send))
 	for peer := range send {
-		arrived[peer] = Arrival{}
+		arrived[peer] = &seen{}
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	for _, t := range taps {
 		group.Go(func() error {
-			return t.receive(ctx, func(m message, packet []byte) {
+			return t.receive(ctx, func(m message, packet received) {
 				mu.Lock()
 				defer mu.Unlock()
 				// Others can send such packets too, and this machine may forward those for other nodes.
 				if a, known := arrived[m.from]; known && (!m.to.IsValid() || m.to == local.WithZone("")) {
-					t.note(&a, m, packet)
-					arrived[m.from] = a
+					t.note(a, m, packet)
 				}
 			})
 		})
@@ -121,11 +139,17 @@ func exchange(ctx context.Context, local netip.Addr, taps []tap, send map[netip.
 			return nil
 		})
 	}
-	return arrived, group.Wait()
+	err := group.Wait()
+	all := make(map[netip.Addr]Arrival, len(arrived))
+	for peer, a := range arrived {
+		a.LosesTCP = a.announced > 1 && !a.tcp // TCP was sent between the two
+		all[peer] = a.Arrival
+	}
+	return all, err
 }
 
 // receive calls got for each message until ctx ends.
-func (t tap) receive(ctx context.Context, got func(m message, packet []byte)) error {
+func (t tap) receive(ctx context.Context, got func(m message, p received)) error {
 	word := binary.BigEndian.Uint32([]byte(magic))
 	s, err := openReceiver(packetFilter{Ifindex: t.ifindex, Protocol: t.protocol, Offset: uint32(t.offset), Word: word})
 	if err != nil {
@@ -134,12 +158,12 @@ func (t tap) receive(ctx context.Context, got func(m message, packet []byte)) er
 	defer s.Close()
 	buf := make([]byte, 1<<16)
 	for ctx.Err() == nil {
-		n, err := s.Next(buf, sendInterval)
+		p, err := s.Next(buf, sendInterval)
 		if err != nil {
 			return err
 		}
-		if m, ok := parseMessage(buf[min(t.offset, n):n]); ok {
-			got(m, buf[:n])
+		if m, ok := parseMessage(p.data[min(t.offset, len(p.data)):]); ok {
+			got(m, p)
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package probe
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -55,6 +56,9 @@ func openReceiver(f packetFilter) (*packetSocket, error) {
 		err = unix.SetsockoptSockFprog(s.fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &attached)
 	}
 	if err == nil {
+		err = unix.SetsockoptInt(s.fd, unix.SOL_PACKET, unix.PACKET_AUXDATA, 1)
+	}
+	if err == nil {
 		err = unix.Bind(s.fd, &unix.SockaddrLinklayer{Protocol: networkOrder(f.Protocol), Ifindex: f.Ifindex})
 	}
 	if err != nil {
@@ -70,21 +74,30 @@ func (s *packetSocket) Send(ifindex int, protocol uint16, packet []byte) error {
 	return unix.Sendto(s.fd, packet, unix.MSG_DONTWAIT, &unix.SockaddrLinklayer{Protocol: networkOrder(protocol), Ifindex: ifindex})
 }
 
-// Next waits for a packet, writes it to buf and returns its length, or 0 if none arrived in time.
-func (s *packetSocket) Next(buf []byte, wait time.Duration) (int, error) {
+// received is a packet without the link's header.
+type received struct {
+	data []byte
+	// trusted says that it needs no checksum, because it has never left the memory of a machine, as between virtual ones.
+	trusted bool
+}
+
+// Next waits for a packet, and writes it to buf. It has no data if none arrived in time.
+func (s *packetSocket) Next(buf []byte, wait time.Duration) (received, error) {
 	fds := []unix.PollFd{{Fd: int32(s.fd), Events: unix.POLLIN}}
 	n, err := unix.Poll(fds, int(max(0, wait.Milliseconds())))
 	if n <= 0 || err != nil {
 		if errors.Is(err, unix.EINTR) {
 			err = nil
 		}
-		return 0, err
+		return received{}, err
 	}
-	n, _, err = unix.Recvfrom(s.fd, buf, unix.MSG_DONTWAIT)
+	control := make([]byte, 64)
+	n, _, _, _, err = unix.Recvmsg(s.fd, buf, control, unix.MSG_DONTWAIT)
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.ENETDOWN) { // the device is being replaced
-		return 0, nil
+		return received{}, nil
 	}
-	return n, err
+	status := binary.NativeEndian.Uint32(control[unix.CmsgLen(0):]) // the first field of struct tpacket_auxdata, packet(7)
+	return received{buf[:max(n, 0)], status&unix.TP_STATUS_CSUMNOTREADY != 0}, err
 }
 
 // Close closes the socket.

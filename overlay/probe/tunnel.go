@@ -43,11 +43,21 @@ func (t Tunnel) Run(ctx context.Context) (map[netip.Addr]Arrival, error) {
 		return nil, err
 	}
 	defer frames.Close()
+	segments, err := openOffloadingSender()
+	if err != nil {
+		return nil, err
+	}
+	defer segments.Close()
 	send := map[netip.Addr]func(int, bool){}
 	for peer, mtu := range t.Peers {
-		frame := func(full bool) []byte { return tunnelFrame(message{t.Local, mtu, full, peer}) }
+		frame := func(full bool) []byte { return tunnelFrame(message{t.Local, mtu, full, peer, t.Loopback != 0}) }
 		if t.Loopback != 0 {
-			send[peer] = func(_ int, full bool) { _ = frames.Send(t.Loopback, etherType, frame(full)) }
+			send[peer] = func(_ int, full bool) {
+				if full {
+					_ = segments.Send(t.Loopback, etherType, tcpFrame(message{from: t.Local, to: peer}))
+				}
+				_ = frames.Send(t.Loopback, etherType, frame(full))
+			}
 			continue
 		}
 		conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: t.Source.AsSlice()})
@@ -62,8 +72,9 @@ func (t Tunnel) Run(ctx context.Context) (map[netip.Addr]Arrival, error) {
 	const headers = udpHeader + vxlanHeader + etherHeader
 	return exchange(ctx, t.Local, []tap{
 		{t.Device, etherType, 0, noteAccepted},
-		{0, unix.ETH_P_IP, ip4Header + headers, func(a *Arrival, _ message, ip []byte) { a.Source = netip.AddrFrom4([4]byte(ip[12:])) }},
-		{0, unix.ETH_P_IPV6, ip6Header + headers, func(a *Arrival, _ message, ip []byte) { a.Source = netip.AddrFrom16([16]byte(ip[8:])) }},
+		{t.Device, unix.ETH_P_ALL, ip4Header + tcpHeader, noteTCP},
+		{0, unix.ETH_P_IP, ip4Header + headers, func(a *seen, _ message, p received) { a.Source = netip.AddrFrom4([4]byte(p.data[12:])) }},
+		{0, unix.ETH_P_IPV6, ip6Header + headers, func(a *seen, _ message, p received) { a.Source = netip.AddrFrom16([16]byte(p.data[8:])) }},
 	}, send)
 }
 
@@ -73,5 +84,9 @@ func tunnelFrame(m message) []byte {
 	if m.full {
 		length = m.size - link.IPHeader(m.to) - udpHeader - vxlanHeader
 	}
-	return m.appendTo(binary.BigEndian.AppendUint16([]byte{2, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 2}, etherType), length)
+	return m.appendTo(probeHeader(), length)
+}
+
+func probeHeader() []byte {
+	return binary.BigEndian.AppendUint16([]byte{2, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 2}, etherType)
 }

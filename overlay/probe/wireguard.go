@@ -49,7 +49,7 @@ func (w WireGuard) Run(ctx context.Context) (map[netip.Addr]Arrival, error) {
 	for peer, flows := range w.Peers {
 		send[peer] = func(round int, full bool) {
 			f := flows[round%len(flows)]
-			protocol, packet := f.echoReply(message{w.Local, w.MTU, full, peer})
+			protocol, packet := f.echoReply(message{w.Local, w.MTU, full, peer, false})
 			_ = packets.Send(f.Device, protocol, packet)
 		}
 	}

@@ -94,14 +94,29 @@ func (c *Conn) Listeners() ([]Listener, error) {
 func (c *Conn) Sockets() ([]Socket, error) {
 	tcp, tcpErr := c.list(unix.IPPROTO_TCP, allStates&^(1<<stateTimeWait))
 	udp, udpErr := c.list(unix.IPPROTO_UDP, allStates)
-	return append(tcp, udp...), errors.Join(tcpErr, udpErr)
+	return append(tcp, udp...), firstOf(tcpErr, udpErr)
 }
 
 // Receivers returns the listening sockets of TCP, and all of UDP.
 func (c *Conn) Receivers() ([]Socket, error) {
 	tcp, tcpErr := c.list(unix.IPPROTO_TCP, 1<<stateListen)
 	udp, udpErr := c.list(unix.IPPROTO_UDP, allStates)
-	return append(tcp, udp...), errors.Join(tcpErr, udpErr)
+	return append(tcp, udp...), firstOf(tcpErr, udpErr)
+}
+
+// ErrOnlyTCP means that the result has the sockets of TCP, but the kernel does not list those of UDP (CONFIG_INET_UDP_DIAG).
+var ErrOnlyTCP = errors.New("cannot list the sockets of UDP")
+
+func firstOf(tcpErr, udpErr error) error {
+	if tcpErr != nil || udpErr == nil {
+		return tcpErr
+	}
+	return fmt.Errorf("%w: %w", ErrOnlyTCP, udpErr)
+}
+
+// TakesIPv6 reports whether a socket is one of IPv6.
+func (s Socket) TakesIPv6() bool {
+	return s.family == unix.AF_INET6 && (s.Local.Addr().Is6() || s.Local.Addr().IsUnspecified())
 }
 
 // EachConnection visits the unfinished TCP connections of a local address, in the calling thread's network namespace.

@@ -177,12 +177,21 @@ int from_underlay(struct __sk_buff *skb)
 /* Offset of the receiving node's address in such a frame. */
 #define PROBE_TO 49
 
-/* send_probe tunnels a frame of ETH_P_PROBE, which meshd sends on lo so that it takes the path of containers' packets. */
+/*
+ * send_probe tunnels a frame of ETH_P_PROBE, which meshd sends on lo so that it takes the path of containers' packets. If the message is in a
+ * TCP segment, the frame becomes one of IPv4: see overlay/probe/tcp.go.
+ */
 static __always_inline int send_probe(struct __sk_buff *skb)
 {
+	__be16 ipv4 = bpf_htons(ETH_P_IP);
+	__u32 at = PROBE_TO;
 	struct mesh_addr node;
+	__u8 first = 0;
 
-	if (bpf_skb_load_bytes(skb, PROBE_TO, &node, sizeof(node)))
+	bpf_skb_load_bytes(skb, ETH_HLEN, &first, 1);
+	if (first == 0x45 && !bpf_skb_store_bytes(skb, 2 * ETH_ALEN, &ipv4, sizeof(ipv4), 0))
+		at += 40; /* the headers of IPv4 and TCP */
+	if (bpf_skb_load_bytes(skb, at, &node, sizeof(node)))
 		return TCX_NEXT;
 	return tunnel(skb, 0, &node);
 }

@@ -40,6 +40,9 @@ type Defaults struct {
 	Held map[Opening]Passes
 	// Owned are chains that also drop such packets, but that only the program which created them can change.
 	Owned map[Opening]Passes
+	// Deciding has the chain INPUT of each table whose DOCKER-USER may deny packets. Calling has those with the rule of PutCall. Its value
+	// is false if another rule may accept packets before that.
+	Deciding, Calling map[Opening]bool
 }
 
 // inspect adds the chains of one table of another program.

@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -32,13 +33,35 @@ func legacyTools() []legacyTool {
 	}
 }
 
-// run calls the program. Distributions with only one variant call it iptables.
-func (l legacyTool) run(args ...string) (string, error) {
-	name := l.name
-	if _, err := exec.LookPath(name); err != nil {
-		name = strings.TrimSuffix(name, "-legacy")
+// toolFor returns the program that manages a chain of iptables.
+func toolFor(o Opening) legacyTool {
+	if o.Tool == "" && o.Family == table.IPv6 {
+		return legacyTool{name: "ip6tables-nft"}
 	}
-	out, err := exec.Command(name, append([]string{"-w", "5"}, args...)...).Output()
+	return legacyTool{name: cmp.Or(o.Tool, "iptables-nft")}
+}
+
+// program returns the name under which the host has the program. Distributions with only one variant call it iptables.
+func (l legacyTool) program() string {
+	if _, err := exec.LookPath(l.name); err == nil {
+		return l.name
+	}
+	name, _, _ := strings.Cut(l.name, "-")
+	return name
+}
+
+func (l legacyTool) run(args ...string) (string, error) { return execute(l.program(), "", args...) }
+
+// restore applies changes in the format of iptables-restore(8).
+func (l legacyTool) restore(changes string) error {
+	_, err := execute(l.program()+"-restore", changes, "--noflush")
+	return err
+}
+
+func execute(name, input string, args ...string) (string, error) {
+	cmd := exec.Command(name, append([]string{"-w", "5"}, args...)...)
+	cmd.Stdin = strings.NewReader(input)
+	out, err := cmd.Output()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && len(exit.Stderr) > 0 {
 		err = errors.New(strings.TrimSpace(string(exit.Stderr)))
 	}
@@ -51,6 +74,7 @@ func (l legacyTool) run(args ...string) (string, error) {
 // addLegacy adds the chains of iptables-legacy, if there are any.
 func (f Defaults) addLegacy() error {
 	return eachLegacy(func(l legacyTool, rules ruleset, bases map[string]baseChain) {
+		f.inspectUserChain(rules, l.opening(inputChain))
 		f.inspect(rules, bases, false, l.opening)
 	})
 }
@@ -117,6 +141,7 @@ func parseLegacyRule(words []string) (s step) {
 	if comment := slices.Index(words, "--comment"); comment > 1 && comment+1 < len(words) && words[comment+1] == table.Prefix {
 		s.ours = openingRule(strings.Join(words[:comment-2], " "))
 	}
+	s.callsUser = slices.Contains(words, callComment)
 	for i := 0; i < len(words); i++ {
 		switch words[i] {
 		case "-i", "-o":
@@ -155,8 +180,7 @@ func changesOnly(name string) bool {
 
 // putLegacy is PutOpening for iptables-legacy.
 func putLegacy(o Opening, p Passes) error {
-	tools := legacyTools()
-	l := tools[slices.IndexFunc(tools, func(l legacyTool) bool { return l.name == o.Tool })]
+	l := toolFor(o)
 	text, err := l.run("-S")
 	if err != nil {
 		return err

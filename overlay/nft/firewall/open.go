@@ -87,12 +87,15 @@ func OpenOf() (o Open, there bool, err error) {
 func marked() []expr.Any { return rule.MarkIs(openMark, expr.CmpOpEq, openMark) }
 
 // setMark: meta mark set meta mark & ~0x4d000000 | set.
-func setMark(set uint32) []expr.Any {
+func setMark(set uint32) []expr.Any { return setBits(openMark, set) }
+
+// setBits: meta mark set meta mark & ~bits | set.
+func setBits(bits, set uint32) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: rule.Register},
 		&expr.Bitwise{
 			SourceRegister: rule.Register, DestRegister: rule.Register, Len: 4,
-			Mask: binaryutil.NativeEndian.PutUint32(^uint32(openMark)), Xor: binaryutil.NativeEndian.PutUint32(set),
+			Mask: binaryutil.NativeEndian.PutUint32(^bits), Xor: binaryutil.NativeEndian.PutUint32(set),
 		},
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: rule.Register, SourceRegister: true},
 	}

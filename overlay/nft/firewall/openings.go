@@ -18,6 +18,7 @@ import (
 // Read reads the rules of other programs. It omits DOCKER-USER where PutAccept takes care of it.
 func Read() (Defaults, error) {
 	f := Defaults{Closed: map[Opening]Passes{}, Held: map[Opening]Passes{}, Owned: map[Opening]Passes{}}
+	f.Deciding, f.Calling = map[Opening]bool{}, map[Opening]bool{}
 	c := new(nftables.Conn)
 	chains, err := c.ListChains()
 	if err != nil {
@@ -91,8 +92,12 @@ func (f Defaults) add(c *nftables.Conn, t foreignTable, owned bool) error {
 		return err
 	}
 	bases := t.bases()
-	if t.hasUserChain(bases) {
+	returnsEarly := func(s step) bool { return s.verdict == returns && (s.some || s.byDevice) } // such packets miss the rules of PutAccept
+	if t.hasUserChain(bases) && !slices.ContainsFunc(rules[userChain], returnsEarly) {
 		delete(bases, forwardChain)
+	}
+	if t.Name == filterTable && t.Family != table.INet {
+		f.inspectUserChain(rules, t.opening(inputChain))
 	}
 	delete(rules, userChain) // PutAccept's
 	f.inspect(rules, bases, owned, t.opening)

@@ -24,6 +24,8 @@ type step struct {
 	some, byDevice bool
 	// ours is the rule of ours that this is, or empty.
 	ours openingRule
+	// callsUser says that this is the rule of PutCall.
+	callsUser bool
 	// handle identifies the rule in nftables.
 	handle uint64
 }

@@ -12,7 +12,7 @@ import (
 
 // stepOf summarises a rule of nftables.
 func stepOf(r *nftables.Rule) (s step) {
-	s.handle = r.Handle
+	s.handle, s.callsUser = r.Handle, hasComment(r, callComment)
 	device := expr.MetaKey(0) // that the next comparison refers to
 	var names []string
 	for _, e := range r.Exprs {
@@ -69,15 +69,17 @@ func verdictOf(v *expr.Verdict) (verdict, string) {
 	}
 }
 
-// isOurs reports whether a rule has our comment: as iptables' match, or as nftables' own, which other versions
+func isOurs(r *nftables.Rule) bool { return hasComment(r, table.Prefix) }
+
+// hasComment reports whether a rule has a comment: as iptables' match, or as nftables' own, which other versions
 // of iptables turn it into when they save and restore rules.
-func isOurs(r *nftables.Rule) bool {
-	if table.CommentIn(r.UserData) == table.Prefix {
+func hasComment(r *nftables.Rule, comment string) bool {
+	if table.CommentIn(r.UserData) == comment {
 		return true
 	}
 	for _, e := range r.Exprs {
 		if m, ok := e.(*expr.Match); ok {
-			if text, ok := m.Info.(*xt.Comment); ok && string(*text) == table.Prefix {
+			if text, ok := m.Info.(*xt.Comment); ok && string(*text) == comment {
 				return true
 			}
 		}

@@ -85,3 +85,11 @@ func RoutedOn(vni uint32) []expr.Any {
 func HasPriority(mark uint32) []expr.Any {
 	return append([]expr.Any{&expr.Meta{Key: expr.MetaKeyPRIORITY, Register: Register}}, masked(0xff000000, expr.CmpOpEq, mark)...)
 }
+
+// PutPriority: meta priority set <value>.
+func PutPriority(value uint32) []expr.Any {
+	return []expr.Any{
+		&expr.Immediate{Register: Register, Data: binaryutil.NativeEndian.PutUint32(value)},
+		&expr.Meta{Key: expr.MetaKeyPRIORITY, Register: Register, SourceRegister: true},
+	}
+}

@@ -237,7 +237,10 @@ func Prohibited(v6 bool) []expr.Any {
 }
 
 // ByLoopback: dup to 127.0.0.1 device lo drop.
-func ByLoopback(v6 bool) []expr.Any {
+func ByLoopback(v6 bool) []expr.Any { return append(CopyToLoopback(v6), Discard()...) }
+
+// CopyToLoopback: dup to 127.0.0.1 device lo.
+func CopyToLoopback(v6 bool) []expr.Any {
 	to := []byte{127, 0, 0, 1}
 	if v6 {
 		to = append(make([]byte, 15), 1)
@@ -246,7 +249,6 @@ func ByLoopback(v6 bool) []expr.Any {
 		&expr.Immediate{Register: 1, Data: to},
 		&expr.Immediate{Register: 2, Data: binaryutil.NativeEndian.PutUint32(Loopback)},
 		&expr.Dup{RegAddr: 1, RegDev: 2, IsRegDevSet: true},
-		&expr.Verdict{Kind: expr.VerdictDrop},
 	}
 }
 

@@ -112,10 +112,14 @@ func Comments(name string, family nftables.TableFamily, chains ...string) ([][]s
 	return out, nil
 }
 
-// EachHas reports whether each of the chains has exactly one rule, with this comment.
+// EachHas reports whether each of the chains has as many rules as it is listed, and all with this comment.
 func EachHas(name string, family nftables.TableFamily, comment string, chains ...string) (bool, error) {
 	found, err := Comments(name, family, chains...)
-	return found != nil && !slices.ContainsFunc(found, func(c []string) bool { return len(c) != 1 || c[0] != comment }), err
+	want := map[string][]string{}
+	for _, chain := range chains {
+		want[chain] = append(want[chain], comment)
+	}
+	return slices.EqualFunc(found, chains, func(comments []string, chain string) bool { return slices.Equal(comments, want[chain]) }), err
 }
 
 // Find returns a table, or nil if it does not exist.
