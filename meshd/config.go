@@ -2,6 +2,7 @@ package meshd
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -10,10 +11,12 @@ import (
 	"path/filepath"
 
 	"github.com/meshd/meshd/internal/conntable"
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/host/sockets"
+	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/overlay/wellknown"
 )
@@ -72,6 +75,9 @@ type Config struct {
 	KeepFirewall bool
 	// BypassFirewall makes published ports ignore the host's packet filter.
 	BypassFirewall bool
+	// DockerUser lets the chain DOCKER-USER decide about published ports, also on a node that has joined its swarm under a version which
+	// did not do that. Other nodes need no setting.
+	DockerUser bool
 	// PublishOn lists the interfaces, addresses and prefixes that published ports listen on if their service does not choose any. By
 	// default, they listen on all addresses.
 	PublishOn string
@@ -198,4 +204,17 @@ func (c Config) openAudit() (io.Writer, error) {
 		return nil, fmt.Errorf("open the audit log: %w", err)
 	}
 	return f, nil
+}
+
+// obeysDockerUser reports whether DOCKER-USER decides about published ports. An upgrade must not close a port, so a file records that the
+// node has started outside of a swarm under this version or a later one.
+func (c Config) obeysDockerUser() (bool, error) {
+	marker := filepath.Join(c.StateDir, "docker-user")
+	if _, err := os.Stat(marker); err == nil {
+		return true, nil
+	}
+	if _, err := os.Stat(node.Dir(c.StateDir).Record()); !errors.Is(err, os.ErrNotExist) {
+		return c.DockerUser, nil
+	}
+	return true, durable.WriteFile(marker, nil)
 }

@@ -249,6 +249,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			View: d.data.Snapshot, Member: d.Observe, Sockets: observe.Sockets, Overlap: d.data.Overlap,
 			Maps: func() ([]observe.MapFill, error) { return dataplane.MapFills(d.overlay, d.edge) }, Proxy: d.proxy.Metrics,
 			Tables:     func() (map[string]conntable.Status, error) { return dataplane.ConnectionTables(d.edge, d.policy) },
+			UserChains: path.UserChains,
 			EngineDirs: engine.EngineDirs,
 			Inside:     d.data.Inside,
 			Redirects:  d.calls.Redirects,
@@ -282,10 +283,14 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	if d.resolver, err = dataplane.OpenResolver(cfg.namesFile(), dns.Config{Logger: cfg.Logger}); err != nil {
 		return path, err
 	}
+	dockerUser, err := cfg.obeysDockerUser()
+	if err != nil {
+		return path, err
+	}
 	kernel, err := dataplane.OpenKernel(dataplane.KernelConfig{
 		Overlay: overlay.Config{
 			Driver: overlay.Driver(cfg.Datapath), KeyFile: cfg.keyFile(), WireGuardPort: cfg.WireGuardPort, RunDir: cfg.RunDir, VXLANPort: cfg.ports().DataPath,
-			Direct: cfg.DirectRouting, KeepFirewall: cfg.KeepFirewall, Logger: cfg.Logger,
+			Direct: cfg.DirectRouting, KeepFirewall: cfg.KeepFirewall, DockerUser: dockerUser, Logger: cfg.Logger,
 		},
 		Balancer: dataplane.BalancerConfig{
 			Balancer: cfg.Balancer, Mode: ebpf.Mode(cfg.LoadBalancer), Connections: uint32(cfg.MaxConnections),
@@ -310,6 +315,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	}
 	d.resolver.Lookups.OnLookup(d.record.Lookup)
 	d.resolver.SetNext(d.driver.DialEngineResolver)
+	d.resolver.SetInside(d.driver.DialFrom)
 	d.resolver.Lookups.OnConfine(d.driver.Reconfine)
 	d.balancer = ipvs.NewReconciler(d.edge, ipvs.ReconcilerConfig{Look: d.edge.CheckInterval(), Logger: cfg.Logger})
 	d.gateway = &vpn.Gateway{Overlay: d.overlay, Open: func(port uint16) { d.firewall.SetVPN(port) }, Logger: cfg.Logger}
@@ -399,6 +405,7 @@ func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
 			Largest: d.runner.Largest,
 			View:    d.data.View, Traffic: d.edge.Traffic, Lookups: d.resolver.Forwarded,
 			Checkup: func() []report.Finding { return selftest.Checkup(d.Examiner, n) },
+			Stamp:   func() string { return selftest.Stamp(d.Examiner) },
 		}, n.Agent, n.Client, d.log)
 	}
 }

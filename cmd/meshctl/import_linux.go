@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/importer"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 )
 
 func importCommand(dockerCLI command.Cli) *cobra.Command {
@@ -39,6 +40,7 @@ func importCommand(dockerCLI command.Cli) *cobra.Command {
 	flags.BoolVar(&o.Selection.Apart, "apart", false, "Move services also without others that share a network or volume with them")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "Only show the plan")
 	flags.BoolVarP(&o.Yes, "yes", "y", false, "Do not ask for a confirmation")
+	flags.BoolVar(&o.IgnoreRules, meshapi.IgnoreRulesFlag, false, meshapi.IgnoreRulesUsage)
 	flags.BoolVar(&o.Revert, "revert", false, "Go back: let the old swarm serve again, and remove the services here")
 	flags.BoolVar(&o.Finish, "finish", false, "Remove services from the old swarm that have moved")
 	flags.BoolVar(&o.RegistryAuth, "with-registry-auth", false, "Give the nodes your credentials for the registries of the images")

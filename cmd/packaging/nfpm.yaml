@@ -19,6 +19,7 @@ contents:
   - {src: "bin/${ARCH}/restic/LICENSE", dst: /usr/share/doc/meshd/LICENSE.restic, expand: true}
   - {src: "bin/${ARCH}/meshctl", dst: /usr/bin/meshctl, expand: true}
   - {src: cmd/packaging/meshd.default, dst: /etc/default/meshd, type: config|noreplace}
+  - {src: cmd/packaging/needrestart.conf, dst: /etc/needrestart/conf.d/meshd.conf, packager: deb}
   - {src: cmd/meshd/meshd.service, dst: /usr/lib/systemd/system/meshd.service}
   - {src: cmd/meshd/meshd.socket, dst: /usr/lib/systemd/system/meshd.socket}
   - {src: cmd/meshd/meshd-docker.service, dst: /usr/lib/systemd/system/meshd-docker.service}

@@ -63,11 +63,15 @@ func (w *Connection) merge(now Connection) {
 
 // either returns what arrived in at least one of two examinations.
 func either(a, b overlay.Arrival) overlay.Arrival {
-	return overlay.Arrival{Small: a.Small || b.Small, Full: a.Full || b.Full, Size: cmp.Or(b.Size, a.Size), Source: cmp.Or(b.Source, a.Source)}
+	return overlay.Arrival{
+		Small: a.Small || b.Small, Full: a.Full || b.Full, Size: cmp.Or(b.Size, a.Size), Source: cmp.Or(b.Source, a.Source),
+		LosesTCP: a.LosesTCP || b.LosesTCP,
+	}
 }
 
 func (w *Connection) open() bool {
-	return w.Control == "" && w.GossipTCP == "" && w.GossipUDP == "" && w.Arrived.Full && (w.Encrypted == nil || w.Encrypted.Full)
+	return w.Control == "" && w.GossipTCP == "" && w.GossipUDP == "" && w.Arrived.Full && !w.Arrived.LosesTCP &&
+		(w.Encrypted == nil || w.Encrypted.Full)
 }
 
 // maxFailing is the number of failing connections that Trim keeps for each node.

@@ -9,8 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LiveRestore is the check of the engine's option of this name.
-const LiveRestore = "live-restore"
+// The names of the checks that package setup acts on.
+const (
+	LiveRestore   = "live-restore"
+	EngineWarning = "engine warning"
+	EBPF          = "eBPF"
+	Firewall      = "firewall"
+)
 
 // clock reports whether a time service keeps the machine's clock right.
 func clock() Finding {

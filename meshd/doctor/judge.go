@@ -125,6 +125,9 @@ func (p pair) ports() (out []Finding) {
 // tunnel evaluates the peer's tunnel packets.
 func (p pair) tunnel() []Finding {
 	switch a := p.own.Arrived; {
+	case a.LosesTCP:
+		return p.incoming("offload", fmt.Sprintf("on %s, and then on the other nodes, run at each boot: ethtool -K INTERFACE tx-checksum-ip-generic off; "+
+			"VMware's network cards need that", p.peer), "TCP in the tunnel is lost or has a wrong checksum, although other packets arrive")
 	case a.Full:
 		return nil
 	case a.Small:

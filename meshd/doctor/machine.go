@@ -102,16 +102,16 @@ func bpf() Finding {
 	}
 	switch {
 	case err == nil:
-		return passed("eBPF", "the kernel supports all program types, maps and helpers that are needed")
-	case errors.Is(err, os.ErrPermission):
-		return unseen("eBPF", err)
+		return passed(EBPF, "the kernel supports all program types, maps and helpers that are needed")
+	case errors.Is(err, os.ErrPermission) && (os.Geteuid() != 0 || overlay.CanForward() != nil): // unprivileged LXC denies only eBPF
+		return unseen(EBPF, err)
 	}
 	if overlay.CanForward() == nil {
-		f := passed("eBPF", "the kernel refuses it (%v); meshd works without it (--datapath=bridge, chosen automatically)", err)
+		f := passed(EBPF, "the kernel refuses it (%v); meshd works without it (--datapath=bridge, chosen automatically)", err)
 		f.Advice = "for all features, use a kernel from 5.10 on with CONFIG_BPF_SYSCALL, CONFIG_NET_CLS_BPF and CONFIG_CGROUP_BPF"
 		return f
 	}
-	return problem("eBPF", "use a kernel from 5.10 on with CONFIG_BPF_SYSCALL, CONFIG_NET_CLS_BPF and CONFIG_CGROUP_BPF", "%v", err)
+	return problem(EBPF, "use a kernel from 5.10 on with CONFIG_BPF_SYSCALL, CONFIG_NET_CLS_BPF and CONFIG_CGROUP_BPF", "%v", err)
 }
 
 // Balancer reports which load balancer the machine uses, and why.
@@ -226,7 +226,7 @@ func engine(ctx context.Context, c Config) []Finding {
 	case info.inSwarm():
 		out = append(out, problem("engine's swarm", SolveOwnSwarm(socket), OwnSwarm))
 	}
-	return out
+	return append(out, engineWarnings(info)...)
 }
 
 func queryEngine(ctx context.Context, socket string, out *engineInfo) error {
@@ -277,18 +277,18 @@ func firewall(p ports.Ports) []Finding {
 	chains, err := overlay.ClosedChains()
 	owned, oerr := overlay.OwnedChains()
 	if err := errors.Join(err, oerr); err != nil {
-		return []Finding{unseen("firewall", err)}
+		return []Finding{unseen(Firewall, err)}
 	}
 	var out []Finding
 	if len(owned) > 0 {
-		out = append(out, problem("firewall", "allow other programs to change firewalld's rules: sed -i '/^NftablesTableOwner=/d; $aNftablesTableOwner=no' /etc/firewalld/firewalld.conf && systemctl restart firewalld",
+		out = append(out, problem(Firewall, `run "meshctl setup": it sets NftablesTableOwner=no, so that other programs may change firewalld's rules`,
 			"these chains drop the DNS queries of containers and connections to published ports, and only their owner can change them: %s", strings.Join(owned, ", ")))
 	}
 	if len(chains) == 0 {
-		return append(out, passed("firewall", "no chain drops incoming packets by default"))
+		return append(out, passed(Firewall, "no chain drops incoming packets by default"))
 	}
 	return append(out, Finding{
-		Check: "firewall", Level: OK, Says: "these chains drop packets by default: " + strings.Join(chains, ", "),
+		Check: Firewall, Level: OK, Says: "these chains drop packets by default: " + strings.Join(chains, ", "),
 		Advice: "meshd opens them for containers, published ports and the other nodes; a firewall in front of this machine must " + accept(p),
 	})
 }

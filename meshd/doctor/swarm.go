@@ -37,6 +37,7 @@ type engineInfo struct {
 	DockerRootDir      string
 	OperatingSystem    string
 	LiveRestoreEnabled bool
+	Warnings           []string
 	Swarm              struct{ LocalNodeState string }
 }
 

@@ -108,6 +108,11 @@ func (o *Observer) compare(ctx context.Context) (Report, error) {
 	for addr, err := range o.Resolver.Probe(ctx, probeTime) {
 		r.Differences = append(r.Differences, Difference{Part: "resolver", Kind: "listener", What: "resolver at " + addr.String(), Want: "responds", Have: err.Error()})
 	}
+	if o.UserChains != nil {
+		if r.UserChains, err = o.UserChains(); err != nil {
+			return r, fmt.Errorf("read DOCKER-USER: %w", err)
+		}
+	}
 	r.Ejected = o.ejected(v)
 	slices.SortFunc(r.Differences, func(a, b Difference) int {
 		return cmp.Or(strings.Compare(a.Part, b.Part), strings.Compare(a.Kind, b.Kind), strings.Compare(a.What, b.What))

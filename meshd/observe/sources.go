@@ -37,6 +37,8 @@ type Sources struct {
 	View func() View
 	// Sockets returns the listening sockets of the node's processes. It is optional.
 	Sockets func() ([]Socket, error)
+	// UserChains returns the chains DOCKER-USER that concern published ports. It is optional.
+	UserChains func() (report.UserChains, error)
 	// Overlap returns an error that names a route of the node that overlaps the network. It is optional.
 	Overlap func(protocol.Network) error
 	// Maps returns how full the kernel maps are that grow with the swarm. It is optional.

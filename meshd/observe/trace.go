@@ -62,6 +62,7 @@ func (o *Observer) Trace(_ context.Context, from, to string) (Trace, error) {
 	} else if t.leave() {
 		for _, addr := range t.resolve(host) {
 			t.to(addr)
+			t.noteLimits(addr)
 		}
 	}
 	return t.trace, nil

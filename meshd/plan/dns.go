@@ -44,6 +44,7 @@ func assembleDNS(in Input, nodes map[string]node, parts map[string]*part) dns.St
 	for _, a := range in.Tasks {
 		addClient(s.Clients, a, ingress, dns.Client{
 			Own: ownZones(s.Zones, a, nodes, parts), Decline: a.Beside || asksInside(a, s.Ours), Isolated: isolated(a, in.Networks),
+			Inside: byOwnRoutes(a, in, ingress),
 		})
 	}
 	return s
@@ -137,6 +138,34 @@ func asksInside(a protocol.Assignment, ours []netip.Prefix) bool {
 	spec := a.Task.Spec.ContainerSpec
 	return spec != nil && slices.ContainsFunc(nameservers(spec.DNSConfig), func(server netip.AddrPort) bool {
 		return server.Addr().IsLoopback() || slices.ContainsFunc(ours, func(p netip.Prefix) bool { return p.Contains(server.Addr()) })
+	})
+}
+
+// byOwnRoutes returns the name servers of a task that are asked from its network namespace, as under Docker. It may have a VPN. The node
+// asks those that the task may not reach: at its own addresses, which its firewall may close to containers, those of an IP version that
+// the task cannot have, and all if network policy limits the task's connections.
+func byOwnRoutes(a protocol.Assignment, in Input, ingress string) []netip.AddrPort {
+	spec := a.Task.Spec.ContainerSpec
+	if spec == nil || spec.DNSConfig == nil || limitsEgress(a, in.Networks) {
+		return nil
+	}
+	mayAddIt := func(name string) bool { return name == "ALL" || strings.HasSuffix(name, "NET_ADMIN") }
+	hasIPv6 := slices.ContainsFunc(a.Task.NetworksAttachments, func(at swarm.NetworkAttachment) bool {
+		return at.Network.ID == ingress && slices.ContainsFunc(at.Addresses, func(p netip.Prefix) bool { return p.Addr().Is6() })
+	}) || slices.ContainsFunc(spec.CapabilityAdd, mayAddIt) || spec.Labels[label.Privileged] != ""
+	return slices.DeleteFunc(nameservers(spec.DNSConfig), func(server netip.AddrPort) bool {
+		has := func(i Interface) bool { return slices.Contains(i.Addrs, server.Addr()) }
+		return server.Addr().Is6() && !hasIPv6 || slices.ContainsFunc(in.Interfaces, has) || slices.ContainsFunc(in.Floating, has)
+	})
+}
+
+func limitsEgress(a protocol.Assignment, networks []protocol.Network) bool {
+	limited := func(s protocol.Service) bool { return s.ID == a.Task.ServiceID && s.Policy.To.Closed }
+	own := func(e protocol.Endpoint) bool {
+		return e.TaskID == a.Task.ID && e.Workload != nil && e.Workload.Policy.To.Closed
+	}
+	return slices.ContainsFunc(networks, func(n protocol.Network) bool {
+		return slices.ContainsFunc(n.Services, limited) || slices.ContainsFunc(n.Endpoints, own)
 	})
 }
 

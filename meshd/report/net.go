@@ -1,6 +1,16 @@
 package report
 
-import "net/netip"
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label/publish"
+	"github.com/meshd/meshd/overlay/userchain"
+)
 
 // Check is the result of comparing the desired state with the actual state of one node.
 type Check struct {
@@ -14,8 +24,40 @@ type Check struct {
 	// Ejected lists tasks that get no new connections from this node for a while because they failed. They are not
 	// differences.
 	Ejected []Ejected
+	// UserChains are the node's chains DOCKER-USER that may deny packets.
+	UserChains UserChains `json:",omitempty"`
 	// Error is the reason why the node sent no report. All other fields are empty then.
 	Error string `json:",omitempty"`
+}
+
+// UserChains are chains DOCKER-USER of one node.
+type UserChains []userchain.Chain
+
+// Differing returns the rules that do not treat the published ports of a service with these labels as they would under Docker.
+func (all UserChains) Differing(labels map[string]string, ports []swarm.PortConfig) (rules []string) {
+	var open []userchain.Port
+	for _, p := range ports {
+		places := publish.Places(labels, p.PublishedPort)
+		outside := func(place string) bool { return !strings.HasPrefix(place, "127.") && place != "[::1]" }
+		if places == nil || slices.ContainsFunc(places, outside) {
+			open = append(open, userchain.Port{Protocol: cmp.Or(string(p.Protocol), "tcp"), Published: p.PublishedPort, Target: p.TargetPort})
+		}
+	}
+	for _, c := range all {
+		rules = append(rules, c.Differing(open)...)
+	}
+	slices.Sort(rules)
+	return slices.Compact(rules)
+}
+
+// Advice says what to do about such rules.
+func (all UserChains) Advice() string {
+	if slices.ContainsFunc(all, func(c userchain.Chain) bool { return !c.Called }) {
+		return "add --docker-user to MESHD_FLAGS in /etc/default/meshd and restart meshd, unless it has --keep-firewall or --bypass-firewall; " +
+			"or move the rules to INPUT"
+	}
+	return "they see the node's address and the published port, not those of the container: " +
+		"match the client with -s or -i, and the port with -m conntrack --ctorigdstport; an ACCEPT overrules INPUT, so use RETURN"
 }
 
 // Checks contains the reports of all nodes that answered.
@@ -70,6 +112,8 @@ type Trace struct {
 	Steps    []Step
 	// Reaches reports whether at least one path reaches the destination, or a step that is Unseen.
 	Reaches bool
+	// Limits say what differs on this path from a plain container. docs/like-docker.md has them all.
+	Limits []string `json:",omitempty"`
 }
 
 // Step is one decision on the path.

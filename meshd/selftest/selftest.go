@@ -118,14 +118,14 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		if instead, lost := n.LostAddress(ctx); lost {
 			address = []doctor.Finding{doctor.AddressLost(instead)}
 		}
-		r.Findings = slices.Concat(r.Findings, data, doctor.OwnPorts(n.Ports(), encrypts), address)
+		r.Findings = slices.Concat(r.Findings, data, e.ignoredLimits(), doctor.OwnPorts(n.Ports(), encrypts), address)
 		r.Findings = append(r.Findings, doctor.Encryption(e.sessions(), r.Time)...)
 		r.Findings = append(r.Findings, doctor.Certificate(n.Keeper.NotAfter(), r.Time), doctor.Root(n.Keeper.RootNotAfter(), r.Time))
 	}
 	return r
 }
 
-// networking checks gossip and the subnets.
+// networking checks gossip, the subnets and DOCKER-USER.
 func (e *Examiner) networking(n *node.Node) (out []doctor.Finding) {
 	if err := n.Liveness.Err(); err != nil {
 		out = append(out, doctor.Finding{
@@ -140,12 +140,12 @@ func (e *Examiner) networking(n *node.Node) (out []doctor.Finding) {
 		})
 	}
 	uses, _ := machine.Uses() // after an error, fewer collisions are found
-	return append(out, doctor.Subnets(e.cfg.Dataplane.View().Networks, uses)...)
+	return slices.Concat(out, doctor.Subnets(e.cfg.Dataplane.View().Networks, uses), e.userRules())
 }
 
 // Checkup runs those checks of Examine that send no packets, ask no engine, and have no condition of their own.
 func Checkup(e *Examiner, n *node.Node) []doctor.Finding {
-	return slices.Concat(doctor.Settings(n.Ports()), e.networking(n), doctor.Encryption(e.sessions(), time.Now()))
+	return slices.Concat(doctor.Settings(n.Ports()), e.networking(n), e.ignoredLimits(), doctor.Encryption(e.sessions(), time.Now()))
 }
 
 // sessions returns the WireGuard sessions that this node should have.

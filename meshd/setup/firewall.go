@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,6 +30,7 @@ func (m *Machine) inspectFirewall(ctx context.Context) error {
 	switch {
 	case run(ctx, "firewall-cmd", "-q", "--state") == nil:
 		m.Firewall = Firewalld
+		m.FirewalldOptions, _ = os.ReadFile(firewalldOptions) // without them, the doctor's finding stays
 	case exists("ufw"):
 		status, err := output(ctx, "ufw", "status")
 		if err != nil || !strings.Contains(status, "Status: active") {
@@ -37,6 +39,21 @@ func (m *Machine) inspectFirewall(ctx context.Context) error {
 		m.Firewall, m.ClosedPorts = UFW, ufwClosedPorts(status)
 	}
 	return nil
+}
+
+const firewalldOptions = "/etc/firewalld/firewalld.conf"
+
+var tableOwner = regexp.MustCompile(`(?m)^[ \t]*NftablesTableOwner[ \t]*=.*\n?`)
+
+// shareFirewall returns the step that lets meshd add its rules to firewalld's table.
+func shareFirewall(options []byte) Step {
+	text := strings.TrimRight(tableOwner.ReplaceAllString(string(options), ""), "\n") + "\nNftablesTableOwner=no\n"
+	restart := [][]string{{"systemctl", "try-restart", "firewalld.service"}}
+	return Step{
+		Title: "set NftablesTableOwner=no in " + firewalldOptions + " and restart firewalld, so that meshd can open it for containers",
+		Notes: []string{`the restart drops rules that were added without --permanent; "firewall-cmd --runtime-to-permanent" keeps them`},
+		Files: []File{{Path: firewalldOptions, Content: text}}, Run: restart, Undo: restart,
+	}
 }
 
 // ufwRule matches a single-port rule in the output of "ufw status". A rule without a protocol applies to TCP and UDP.

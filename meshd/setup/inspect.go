@@ -64,6 +64,10 @@ func Inspect(ctx context.Context, o Options) (Machine, []doctor.Finding, error) 
 			m.LiveRestore = false
 			continue
 		}
+		if f.Check == doctor.Firewall && f.Level == doctor.Problem && m.FirewalldOptions != nil {
+			m.OwnedFirewall = true
+			continue
+		}
 		left = append(left, f)
 	}
 	return m, left, nil

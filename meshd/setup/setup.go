@@ -33,6 +33,10 @@ type Machine struct {
 	LiveRestore   bool
 	// Firewall is the program that manages the packet filter, if it is active.
 	Firewall Firewall
+	// FirewalldOptions is the content of firewalld.conf, or nil unless firewalld runs. OwnedFirewall is set if it keeps other programs
+	// from changing its rules. That does not follow from its version, since RHEL has the feature earlier.
+	FirewalldOptions []byte
+	OwnedFirewall    bool
 	// OpensPorts is set if the running meshd has opened its ports for other nodes.
 	OpensPorts bool
 	// ClosedPorts lists the ports for which the administrator has a rule that does not accept them.
@@ -141,6 +145,9 @@ func Plan(m Machine, o Options) ([]Step, error) {
 	closed := slices.DeleteFunc(slices.Clone(needed), func(p string) bool { return !slices.Contains(m.ClosedPorts, p) })
 	if len(closed) > 0 {
 		return nil, fmt.Errorf("%s has rules against %s, which other nodes need: accept these ports from them first", m.Firewall, strings.Join(closed, ", "))
+	}
+	if m.OwnedFirewall {
+		steps = append(steps, shareFirewall(m.FirewalldOptions))
 	}
 	if s, ok := closePorts(m); ok {
 		steps = append(steps, s)

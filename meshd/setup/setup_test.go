@@ -326,3 +326,15 @@ func TestUndoKeepsWhatOthersChanged(t *testing.T) {
 		t.Errorf("the file has %q", got)
 	}
 }
+
+func TestPlanLetsMeshdChangeFirewalld(t *testing.T) {
+	for before, want := range map[string]string{
+		"DefaultZone=public": "DefaultZone=public\nNftablesTableOwner=no\n",
+		"# NftablesTableOwner=yes\nNftablesTableOwner=yes\nLogDenied=off\n": "# NftablesTableOwner=yes\nLogDenied=off\nNftablesTableOwner=no\n",
+	} {
+		steps, err := Plan(Machine{LiveRestore: true, Running: units, OwnedFirewall: true, FirewalldOptions: []byte(before)}, Options{})
+		if err != nil || len(steps) != 1 || steps[0].Files[0].Content != want || len(steps[0].Undo) == 0 {
+			t.Errorf("with %q: got %+v, %v; want one step that writes %q, and can be undone", before, steps, err, want)
+		}
+	}
+}

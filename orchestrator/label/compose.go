@@ -24,6 +24,8 @@ var (
 	Compose       = projectTasks.declare("mesh.compose", "=web", Label{}, "The container follows Compose's rules, as this service of its project.")
 	ContainerName = projectTasks.declare("mesh.container-name", "", Label{}, "The key `container_name`.")
 	Expose        = projectTasks.declare("mesh.expose", "=80,53/udp", Label{Valid: portList}, "The key `expose`.")
+	Eth0          = projectTasks.declare("mesh.eth0", "=ingress", Label{Check: emptyOr(Eth0Ingress, "network")},
+		"`eth0` is the interface that leads outside, or with `network` that of the first network.")
 
 	InPlace    = projectServices.declare("mesh.in-place", "=NODE:/srv/shop", Label{Valid: nodeAndPath}, "Where the project runs in place.")
 	DataNode   = projectServices.declare("mesh.data-node", "", Label{}, "The node that has the paths and shared volumes of the service.")
@@ -34,6 +36,9 @@ var (
 	EngineNetwork = projectNetworks.declare("mesh.engine-network", "=proxy", Label{}, "The network stands for this one of the engine.")
 	Reserved      = projectNames.declare("mesh.reserved", "=shop", Label{}, "The container keeps Compose from starting this project again.")
 )
+
+// Eth0Ingress is the value of Eth0 for a container whose interface on the ingress network has that name.
+const Eth0Ingress = "ingress"
 
 // Labels by which Docker Compose finds its objects. It ignores containers without ComposeHash and ComposeOneOff.
 const (

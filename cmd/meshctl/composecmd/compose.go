@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose"
 	"github.com/meshd/meshd/cmd/meshctl/compose/deploy"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 )
 
@@ -45,6 +46,7 @@ func composeUpCommand(dockerCLI command.Cli, project *deploy.Project) *cobra.Com
 	flags.BoolVar(&o.RemoveOrphans, "remove-orphans", false, "Remove the stack's services that are not in the project")
 	flags.BoolVar(&o.InPlace, "in-place", false, "Mount the project's directory on this node, instead of sending its files")
 	flags.BoolVar(&o.TakeOver, "take-over", false, "Replace the containers that Docker Compose runs here, and keep their data")
+	flags.BoolVar(&o.IgnoreRules, meshapi.IgnoreRulesFlag, false, meshapi.IgnoreRulesUsage)
 	flags.BoolVar(&o.DryRun, "dry-run", false, stacks.DryRunUsage)
 	flags.StringToIntVar(&o.Scale, "scale", nil, "Set the number of replicas, as `SERVICE=NUMBER`")
 	flags.StringVar(&o.Pull, "pull", "policy", `When to look for a newer image ("always", "missing", "policy")`)

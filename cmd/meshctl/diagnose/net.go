@@ -130,6 +130,9 @@ func printTrace(w io.Writer, format string, t report.Trace) error {
 			fmt.Fprintf(w, "%-9s  %-6s  -> %s\n", "", "", s.Advice)
 		}
 	}
+	for _, limit := range t.Limits {
+		fmt.Fprintf(w, "%-9s  %-6s  %s\n", "limit", "", limit)
+	}
 	return nil
 }
 

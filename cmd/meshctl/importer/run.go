@@ -26,7 +26,7 @@ type Options struct {
 	From                        string
 	Selection                   Selection
 	DryRun, Yes, Revert, Finish bool
-	RegistryAuth                bool
+	RegistryAuth, IgnoreRules   bool
 	Timeout                     time.Duration
 }
 
@@ -64,6 +64,9 @@ func Run(ctx context.Context, dockerCLI command.Cli, from client.APIClient, o Op
 		return err
 	}
 	showMissingCredentials(out, plan, m.RegistryAuth)
+	if err := o.checkRules(ctx, dockerCLI, plan); err != nil {
+		return err
+	}
 	if o.DryRun {
 		return nil
 	}
@@ -79,6 +82,27 @@ func Run(ctx context.Context, dockerCLI command.Cli, from client.APIClient, o Op
 	}
 	fmt.Fprintln(out, "\nThe old services still stand. \"meshctl import --revert\" goes back to them, \"meshctl import --finish\" removes them.")
 	return nil
+}
+
+// checkRules returns an error if firewall rules would change their effect on the ports of the services that move.
+func (o Options) checkRules(ctx context.Context, dockerCLI command.Cli, p Plan) error {
+	var check meshapi.RuleCheck
+	if o.IgnoreRules {
+		check.Warnings = dockerCLI.Err()
+	}
+	for _, s := range p.Services {
+		ports := slices.Clone(s.Old.Endpoint.Ports)
+		for i, port := range ports {
+			if port.PublishMode != swarm.PortConfigPublishModeHost { // Docker's routing mesh changes the port only after the chain
+				ports[i].TargetPort = port.PublishedPort
+			}
+		}
+		if spec := s.Spec; s.moves() {
+			spec.EndpointSpec = &swarm.EndpointSpec{Ports: ports}
+			check.Services = append(check.Services, spec)
+		}
+	}
+	return meshapi.New(dockerCLI.Client()).CheckRules(ctx, check)
 }
 
 // laggingNodes returns a function that lists the nodes which have not applied all changes of the cluster.

@@ -74,12 +74,14 @@ func Join(ctx context.Context, dockerCLI command.Cli, join client.SwarmJoinOptio
 	return nil
 }
 
-// printProblems prints what setup cannot solve, and returns how many problems there are.
+// printProblems prints what setup cannot solve, and returns how many problems there are. It also says what the machine will lack.
 func printProblems(out io.Writer, findings []doctor.Finding) int {
 	n := 0
 	for _, f := range findings {
 		if f.Level == doctor.Problem {
 			n++
+		}
+		if f.Level == doctor.Problem || f.Advice != "" && (f.Check == doctor.EBPF || f.Check == doctor.EngineWarning) {
 			fmt.Fprintf(out, "%s: %s\n    %s\n", f.Check, f.Says, f.Advice)
 		}
 	}

@@ -43,7 +43,7 @@ var labelTable = map[label.Place]struct{ free, checked, kept, admins []string }{
 		admins: []string{label.Ranges, label.Egress},
 	},
 	label.OnTask: {
-		free:    []string{label.Files, label.Compose, label.Expose},
+		free:    []string{label.Files, label.Compose, label.Expose, label.Eth0},
 		kept:    []string{label.ContainerName}, // an admin's "docker exec" goes to that name
 		checked: []string{label.API, label.OneOff, label.PreStart},
 		admins:  []string{label.Privileged, label.Devices, label.EngineSocket, label.Role, label.RoleCheck},

@@ -81,9 +81,11 @@ func keptPorts(v *store.View, s *store.Service, stack string) []swarm.PortConfig
 		return portsOf(s)
 	}
 	next := *s
-	next.Endpoint.Ports = slices.DeleteFunc(slices.Clone(s.Endpoint.Ports), func(p swarm.PortConfig) bool {
-		return slices.Contains(s.Endpoint.Spec.Ports, p) // not assigned by the allocator, so the spec decides
-	})
+	chosen := map[swarm.PortConfig]bool{} // not assigned by the allocator, so the spec decides
+	for _, p := range s.Endpoint.Spec.Ports {
+		chosen[p] = true
+	}
+	next.Endpoint.Ports = slices.DeleteFunc(slices.Clone(s.Endpoint.Ports), func(p swarm.PortConfig) bool { return chosen[p] })
 	return portsOf(&next)
 }
 

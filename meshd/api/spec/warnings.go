@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/placement"
@@ -49,6 +50,24 @@ func ServiceWarnings(v *store.View, s *swarm.ServiceSpec) (out []string) {
 	}
 	if r := s.RollbackConfig; r != nil && r.FailureAction == swarm.UpdateFailureActionRollback {
 		out = append(out, "the failure action rollback has no effect on a rollback, which pauses if it fails")
+	}
+	return append(out, limitWarnings(v, s.TaskTemplate.Resources)...)
+}
+
+// limitWarnings names the nodes on which the limits of a service would have no effect.
+func limitWarnings(v *store.View, r *swarm.ResourceRequirements) (out []string) {
+	if r == nil || r.Limits == nil {
+		return nil
+	}
+	nodes := map[string][]string{}
+	for _, n := range v.Nodes() {
+		for _, kind := range placement.IgnoredLimits(&n.Description, r.Limits) {
+			nodes[kind] = append(nodes[kind], n.Description.Hostname)
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(nodes)) {
+		out = append(out, fmt.Sprintf("the limit for %s has no effect on %s, whose kernel cannot enforce it: see meshctl doctor",
+			kind, phrase.Some(nodes[kind], 3)))
 	}
 	return out
 }

@@ -42,7 +42,7 @@ func AskTask(ctx context.Context, c Cluster, t *store.Task) (out []report.Findin
 // Listeners reports the ports at which visitors arrive, but the task does not listen. An unused published port is no problem if another
 // one works: many programs open ports on demand, as FTP servers do.
 func Listeners(name string, ports []plan.Arrival, l netns.Listening) (out []report.Finding) {
-	var misplaced, unused, others []string
+	var misplaced, unused, others, onlyIPv4 []string
 	var works, routed bool
 	byPort := map[string][]sockdiag.Socket{}
 	for _, s := range l.Sockets {
@@ -57,6 +57,10 @@ func Listeners(name string, ports []plan.Arrival, l netns.Listening) (out []repo
 		switch port := portName(p.Port, p.Protocol); {
 		case slices.ContainsFunc(byPort[port], func(s sockdiag.Socket) bool { return limit(s, p.Addr, l) == "" }):
 			works = true
+			if !p.Route && l.OnlyIPv4(uint8(p.Protocol), p.Port) {
+				onlyIPv4 = append(onlyIPv4, port)
+			}
+		case l.OnlyTCP && p.Protocol == ipvs.UDP:
 		case len(byPort[port]) > 0:
 			misplaced = append(misplaced, port+" only on "+limit(byPort[port][0], p.Addr, l))
 		default:
@@ -69,6 +73,12 @@ func Listeners(name string, ports []plan.Arrival, l netns.Listening) (out []repo
 			Check: ListenCheck, Level: report.Problem,
 			Says:   fmt.Sprintf("task %s listens for %s, but its visitors arrive on %s, at %s", name, some(misplaced), device, ports[0].Addr),
 			Advice: "let the program listen on 0.0.0.0 and on all interfaces, or add the interface " + device + " to its settings",
+		})
+	}
+	if len(onlyIPv4) > 0 && l.PublicIPv6 {
+		out = append(out, report.Finding{
+			Check: ListenCheck, Level: report.OK, Advice: "let the program listen on :: as well",
+			Says: fmt.Sprintf("task %s listens for %s only over IPv4, so it refuses clients that use IPv6", name, some(onlyIPv4)),
 		})
 	}
 	if len(unused) == 0 {

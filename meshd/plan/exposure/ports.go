@@ -19,9 +19,15 @@ import (
 // CheckRestrictedPorts returns an error if label.Publish applies to a port that the engine or the task opens, and not meshd. It accepts
 // what old has already, so that such a service can still be scaled and updated. old may be nil.
 func CheckRestrictedPorts(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error {
+	had := map[swarm.PortConfig]bool{}
+	if old != nil {
+		for _, p := range enginePorts(v, &old.Spec) {
+			had[p] = true
+		}
+	}
 	for _, p := range enginePorts(v, spec) {
 		list, given := publish.List(spec.Labels, p.PublishedPort)
-		if old != nil && slices.Contains(enginePorts(v, &old.Spec), p) {
+		if old != nil && had[p] {
 			before, _ := publish.List(old.Spec.Labels, p.PublishedPort)
 			leavesProject := label.InProject(old.Spec.TaskTemplate.ContainerSpec) && !label.InProject(spec.TaskTemplate.ContainerSpec)
 			given = given && (list != before || leavesProject)

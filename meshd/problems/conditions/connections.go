@@ -39,7 +39,7 @@ func (w *way) addConnections(key wayKey, t *ebpf.Traffic) {
 	failedAt := map[netip.Addr][]uint16{}
 	for _, o := range t.Outcomes {
 		if ports := failedAt[o.Client]; o.Ending != ebpf.Served && len(ports) <= maxPorts && !slices.Contains(ports, o.Port) {
-			failedAt[o.Client], w.port = append(ports, o.Port), o.Port
+			failedAt[o.Client], w.port, w.ipv6 = append(ports, o.Port), o.Port, t.Key.VIP.Is6()
 		}
 	}
 	for _, o := range t.Outcomes {

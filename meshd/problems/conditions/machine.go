@@ -10,18 +10,23 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// The doctor's checks run every checkupLooks, and every recheckLooks while they find something.
+// The doctor's checks run every checkupLooks, and every recheckLooks while they find something or the Stamp changes.
 const checkupLooks, recheckLooks = 60, 3
 
 func (m *monitor) lookWithDoctor() {
 	before, every := m.had(store.MachineFault), checkupLooks
-	if len(before) > 0 {
+	stamp := m.stamp
+	if m.Stamp != nil && (m.looks+1)%recheckLooks == 0 {
+		stamp = m.Stamp()
+	}
+	if len(before) > 0 || stamp != m.stamp {
 		every = recheckLooks
 	}
 	if (m.looks+1)%every != 0 {
 		m.add(before...)
 		return
 	}
+	m.stamp = stamp
 	for _, f := range m.Checkup() {
 		switch i := slices.IndexFunc(before, func(c store.Condition) bool { return c.Name == f.Check }); {
 		case f.Level == report.OK:

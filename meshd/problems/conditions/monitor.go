@@ -62,6 +62,8 @@ type Sources struct {
 	// Lookups returns the counters of the resolver, and Checkup runs the cheap checks of the doctor.
 	Lookups func() (total, failed int64)
 	Checkup func() []report.Finding
+	// Stamp changes when Checkup should run early. It is optional.
+	Stamp func() string
 	// Manager is set on managers. Only they report the certificates for HTTPS, which are the same on all nodes.
 	Manager bool
 }
@@ -82,6 +84,7 @@ type monitor struct {
 	proxy    proxyState
 	balanced ways
 	lookups  lookups
+	stamp    string // at the last checkup
 
 	search    search
 	searching <-chan search // nil unless a search is under way

@@ -44,6 +44,7 @@ type way struct {
 	// connections counts for the load balancer.
 	connections attempts.Counter
 	port        uint16 // of the task, in the last connection that has failed
+	ipv6        bool   // likewise
 }
 
 // spell has the attempts since the failures began.
@@ -143,6 +144,8 @@ func (w *way) needed() int64 {
 // symptom says what most of the failed attempts have got.
 func (w *way) symptom(c attempts.Counts) string {
 	switch {
+	case 2*c.Refused > c.Failed && w.port != 0 && w.ipv6:
+		return fmt.Sprintf("nothing listens on port %d over IPv6 in the container: a program on 0.0.0.0 must listen on :: as well", w.port)
 	case 2*c.Refused > c.Failed && w.port != 0:
 		return fmt.Sprintf("nothing listens on port %d in the container", w.port)
 	case 2*c.Refused > c.Failed:

@@ -139,6 +139,9 @@ func (cr creator) createContainer(ctx context.Context, p containerspec.Plan) (st
 	if err != nil {
 		return "", engine.Classify(err)
 	}
+	for _, warning := range res.Warnings {
+		cr.log.Warn("engine warned while creating a container", "container", p.Create.Name, "warning", warning)
+	}
 	if err := cr.connectCreated(ctx, p, task, res.ID); err != nil {
 		// The next attempt must not find the incomplete container.
 		_, rerr := cr.engine.API().ContainerRemove(ctx, res.ID, client.ContainerRemoveOptions{Force: true, RemoveVolumes: true})

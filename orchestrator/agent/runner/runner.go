@@ -39,6 +39,7 @@ type parts struct {
 	networks *networks.Manager
 	files    *taskfiles.Store
 	storage  *storage.Store
+	log      *slog.Logger
 	// slots limits the load on the engine.
 	slots       *semaphore.Weighted
 	logDefaults logDefaults
@@ -49,7 +50,6 @@ type Runner struct {
 	parts
 	// Kept has the logs of ended tasks. The caller of New runs it.
 	Kept   *kept.Store
-	log    *slog.Logger
 	hub    *hub
 	keeper *helper.Keeper
 	// sleepers has the arguments of NoteSleeper, and reviewed what Review has seen of those tasks.

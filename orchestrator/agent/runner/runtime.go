@@ -143,7 +143,7 @@ func New(cfg Config) (*Runtime, error) {
 	r.Puller = pull.New(e, info, pull.Config{ImageDir: cfg.ImageDir, Cluster: cfg.Cluster, PreferOffline: cfg.PreferOffline}, log)
 	r.Manager = networks.New(e, info, networks.Config{Driver: driver, BesideSwarm: cfg.BesideSwarm}, r.attachments, log)
 	r.Helpers = &helper.Launcher{Engine: e, Networks: r.Manager}
-	r.Runner = &Runner{log: log, hub: &hub{watches: map[string]*watch{}}, tasks: map[string]string{}}
+	r.Runner = &Runner{hub: &hub{watches: map[string]*watch{}}, tasks: map[string]string{}}
 	r.Store = &storage.Store{Engine: e, Info: info, SparedDir: cfg.TaskDir + "-spared", TaskOf: r.taskOf, Changed: r.volumes, Log: log}
 	r.keeper = &helper.Keeper{Launcher: r.Helpers, Command: cfg.Holder, Log: log}
 	r.Store.Keeper, r.ProcessDir = r.keeper, cmp.Or(cfg.MemoryDir, cfg.TaskDir)+"-processes"
@@ -156,6 +156,7 @@ func New(cfg Config) (*Runtime, error) {
 		r.Kept.Keep(keptContainer(id, labels))(ctx)
 	}
 	r.parts = parts{
+		log: log,
 		cfg: cfg, engine: e, puller: r.Puller, networks: r.Manager, storage: r.Store, slots: semaphore.NewWeighted(parallel),
 		files: &taskfiles.Store{TaskDir: cfg.TaskDir, MemoryDir: cmp.Or(cfg.MemoryDir, cfg.TaskDir+"-memory"), Engine: e, Info: info, Log: log},
 	}

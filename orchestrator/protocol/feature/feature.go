@@ -25,6 +25,13 @@ var (
 	VolumeOps     = Feature{Plugin: "volume-operations"} // moves, backups and restores, which need access to the engine's files
 )
 
+// What the kernel of a node cannot limit. Nodes list these by name, so that those of earlier versions count as complete.
+var (
+	NoMemoryLimit  = Feature{Plugin: "no-memory-limit"}
+	NoCPULimit     = Feature{Plugin: "no-cpu-limit"}
+	NoProcessLimit = Feature{Plugin: "no-pids-limit"}
+)
+
 // RSARoot says that a node can sign with the RSA key of a root. It came with Compose.
 var RSARoot = Compose
 

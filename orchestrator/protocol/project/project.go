@@ -105,6 +105,8 @@ type Container struct {
 	Mounts map[string]string
 	// In a Move, Mounts has only some of these. Writes has all, and Sources also those that it only reads.
 	Writes, Sources map[string]string
+	// OnlyIPv4 lists the ports, such as 80/tcp, that the engine offers at a public IPv6 address, although the program listens only on IPv4.
+	OnlyIPv4 []string `json:",omitempty"`
 }
 
 // Copy is a directory that a container has outside of volumes, with the volume that gets its files.

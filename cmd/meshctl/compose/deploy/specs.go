@@ -81,6 +81,9 @@ func (d *facts) complete(stack *translate.Result, name string) error {
 		})
 		return nil
 	}
+	if routes(c) && c.Labels[label.Eth0] == "" && (old.Name == "" || d.deployedContainer(name).Labels[label.Eth0] != "") {
+		c.Labels[label.Eth0] = label.Eth0Ingress // a service that was deployed without it keeps the names of its interfaces
+	}
 	if d.restricted && d.claimsName(name) { // it stays a DNS name
 		delete(c.Labels, label.ContainerName)
 	}
@@ -90,6 +93,11 @@ func (d *facts) complete(stack *translate.Result, name string) error {
 	text, err := json.Marshal(image)
 	s.Labels[label.ImageFacts] = string(text)
 	return cmp.Or(err, d.place(stack, name))
+}
+
+// routes reports whether a container may set up its own routes and firewall. Such programs assume that eth0 leads outside.
+func routes(c *swarm.ContainerSpec) bool {
+	return slices.ContainsFunc(c.CapabilityAdd, func(name string) bool { return strings.HasSuffix(strings.ToUpper(name), "NET_ADMIN") })
 }
 
 // claimsName reports whether a service gets a container_name that only an admin may claim for "docker exec".

@@ -4,15 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
 	"slices"
 	"syscall"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
 	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
@@ -46,6 +49,10 @@ func (d *projectDeploy) takingOver(ctx context.Context, stack translate.Result, 
 	if err == nil && (d.DryRun || len(d.here.Containers) > 0) {
 		err = d.rehearse(ctx, move, stack)
 	}
+	running := slices.ContainsFunc(d.here.Containers, func(c project.Container) bool { return c.Running })
+	if err == nil && len(d.here.Containers) > 0 && len(d.deployed) == 0 {
+		err = d.checkPorts(ctx, stack)
+	}
 	switch {
 	case err != nil:
 		return err
@@ -55,7 +62,6 @@ func (d *projectDeploy) takingOver(ctx context.Context, stack translate.Result, 
 		}
 		return deploy()
 	}
-	running := slices.ContainsFunc(d.here.Containers, func(c project.Container) bool { return c.Running })
 	if running {
 		hangUps := make(chan os.Signal, 1) // the command goes on if ssh drops, so that a failed deploy is still undone
 		signal.Notify(hangUps, syscall.SIGHUP, syscall.SIGPIPE)
@@ -82,6 +88,24 @@ func (d *projectDeploy) takingOver(ctx context.Context, stack translate.Result, 
 		fmt.Fprintln(d.cli.Out(), `Docker Compose cannot start this project until "meshctl compose down". What its containers had outside of volumes is in the images before-meshd.`)
 	}
 	return errors.Join(err, failure)
+}
+
+// checkPorts says which clients the published ports will treat in another way than Docker does.
+func (d *projectDeploy) checkPorts(ctx context.Context, stack translate.Result) error {
+	for _, c := range d.here.Containers {
+		if len(c.OnlyIPv4) > 0 {
+			fmt.Fprintln(d.cli.Err(), terminal.Printable(fmt.Sprintf("Warning: service %s listens for %s only over IPv4, so it will refuse the "+
+				"clients of this node's IPv6 address. Let the program listen on :: as well.", c.Service, phrase.Some(c.OnlyIPv4, 3))))
+		}
+	}
+	check := meshapi.RuleCheck{Node: d.Node}
+	if d.IgnoreRules {
+		check.Warnings = d.cli.Err()
+	}
+	for _, name := range slices.Sorted(maps.Keys(stack.Services)) {
+		check.Services = append(check.Services, stack.Services[name].ServiceSpec)
+	}
+	return meshapi.New(d.cli.Client()).CheckRules(ctx, check)
 }
 
 // rehearse makes the checks of the node and of the manager before anything is stopped. Earlier versions make them only in the real run.

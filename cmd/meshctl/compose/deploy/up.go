@@ -48,6 +48,8 @@ type UpOptions struct {
 	Build, NoBuild, NoDeps, ForceRecreate, RemoveOrphans, DryRun, Quiet bool
 	// InPlace runs the project in its directory. TakeOver also stops the containers that Docker Compose runs there.
 	InPlace, TakeOver bool
+	// IgnoreRules lets a take-over go on although firewall rules will change their effect.
+	IgnoreRules bool
 	// beside keeps the data of the files that other replicas have, because new data would replace these.
 	beside bool
 }

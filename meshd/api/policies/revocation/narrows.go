@@ -51,9 +51,16 @@ func within(was, is netip.Prefix) bool { return is.Bits() <= was.Bits() && is.Co
 
 func losesPort(old, next []swarm.PortConfig) bool {
 	const host = swarm.PortConfigPublishModeHost
-	return loses(old, next, func(was, is swarm.PortConfig) bool {
+	covers := func(was, is swarm.PortConfig) bool {
 		return cmp.Or(was.Protocol, "tcp") == cmp.Or(is.Protocol, "tcp") && (was.PublishMode == host) == (is.PublishMode == host) &&
-			was.TargetPort == is.TargetPort && was.PublishedPort == cmp.Or(is.PublishedPort, was.PublishedPort)
+			was.PublishedPort == cmp.Or(is.PublishedPort, was.PublishedPort)
+	}
+	byTarget := map[uint32][]swarm.PortConfig{} // a range has thousands of ports
+	for _, p := range next {
+		byTarget[p.TargetPort] = append(byTarget[p.TargetPort], p)
+	}
+	return slices.ContainsFunc(old, func(was swarm.PortConfig) bool {
+		return loses([]swarm.PortConfig{was}, byTarget[was.TargetPort], covers)
 	})
 }
 

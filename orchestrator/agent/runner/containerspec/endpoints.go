@@ -96,6 +96,12 @@ func (p *Plan) network(t agent.Task) error {
 		if i == 0 && eth0 > 0 {
 			settings.DriverOpts[netopt.Interface] = interfaceOf(eth0, len(others))
 		}
+		if eth0 < 0 && leadsOutByEth0(t) {
+			settings.DriverOpts[netopt.Interface] = "eth" + strconv.Itoa(i+1)
+			if i == len(others) && !t.WayOut { // otherwise a network of the engine leads outside
+				settings.DriverOpts[netopt.Interface] = "eth"
+			}
+		}
 		if hasMulticast(a) && slices.ContainsFunc(others[:i], hasMulticast) { // the engine connects them in any order
 			settings.DriverOpts[netopt.NoGroups] = "true"
 		}
@@ -123,6 +129,11 @@ func (p *Plan) network(t agent.Task) error {
 		p.Publish(protocol.HostPorts(t.Endpoint)) // without t.WayOut only for display, the data plane publishes the ports
 	}
 	return nil
+}
+
+func leadsOutByEth0(t agent.Task) bool {
+	c := t.Task.Spec.ContainerSpec
+	return c != nil && c.Labels[label.Eth0] == label.Eth0Ingress
 }
 
 func hasMulticast(a agent.Attachment) bool { return protocol.HasMulticast(a.Network.Options) }

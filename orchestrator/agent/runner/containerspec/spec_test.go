@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placeholder"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/attach/netopt"
@@ -69,14 +70,17 @@ func TestNoForwardingFromInternalNetworks(t *testing.T) {
 func TestInterfaceNames(t *testing.T) {
 	ing, a, b := runnertest.Network("i", "ingress", 4096, "10.255.0.0/16", true), runnertest.Network("a", "a", 4097, "10.0.1.0/24", false), runnertest.Network("b", "b", 4098, "10.0.2.0/24", false)
 	for _, tt := range []struct {
-		addrs []string
-		want  string
+		addrs      []string
+		eth0, want string
 	}{
-		{[]string{"10.255.0.9/16"}, "ingress:eth"},
-		{[]string{"10.255.0.9/16", "10.0.2.9/24"}, "b:eth ingress:mesh"},
-		{[]string{"10.255.0.9/16", "10.0.2.9/24", "10.0.1.9/24"}, "b:eth a:eth1 ingress:mesh"},
+		{[]string{"10.255.0.9/16"}, "", "ingress:eth"},
+		{[]string{"10.255.0.9/16"}, "ingress", "ingress:eth"},
+		{[]string{"10.255.0.9/16", "10.0.2.9/24"}, "network", "b:eth ingress:mesh"},
+		{[]string{"10.255.0.9/16", "10.0.2.9/24", "10.0.1.9/24"}, "", "b:eth a:eth1 ingress:mesh"},
+		{[]string{"10.255.0.9/16", "10.0.2.9/24", "10.0.1.9/24"}, "ingress", "b:eth1 a:eth2 ingress:eth"},
 	} {
 		task := runnertest.MeshTask("t", map[string]protocol.Network{"10.255.0.9/16": ing, "10.0.1.9/24": a, "10.0.2.9/24": b}, tt.addrs...)
+		task.Task.Spec.ContainerSpec.Labels = map[string]string{label.Eth0: tt.eth0}
 		p, err := For(task)
 		if err != nil {
 			t.Fatal(err)

@@ -2,6 +2,7 @@ package netns
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -23,6 +24,10 @@ type Listening struct {
 	// Devices has the index of the interface for each address, and Names the name for each index.
 	Devices map[netip.Addr]int
 	Names   map[int]string
+	// OnlyTCP says that the kernel does not list the sockets of UDP, as that of Raspberry Pi OS.
+	OnlyTCP bool
+	// PublicIPv6 says that the node has an IPv6 address which the internet can reach.
+	PublicIPv6 bool
 	// MayForward says that the container can redirect packets, and so serve a port without a socket.
 	MayForward bool
 	Age        time.Duration
@@ -56,7 +61,7 @@ func Inspect(ctx context.Context, e *engine.Client, id string) (Listening, error
 	}
 	started, _ := time.Parse(time.RFC3339Nano, state.StartedAt) // otherwise it counts as old
 	l.Age = time.Since(started)
-	l.MayForward = mayForward(host)
+	l.MayForward, l.PublicIPv6 = mayForward(host), hasPublicIPv6()
 	err = inNetworkOf(fmt.Sprintf("/proc/%d", state.Pid), l.read)
 	return l, err
 }
@@ -68,7 +73,8 @@ func (l *Listening) read() error {
 		return err
 	}
 	defer conn.Close()
-	if l.Sockets, err = conn.Receivers(); err != nil {
+	l.Sockets, err = conn.Receivers()
+	if l.OnlyTCP = errors.Is(err, sockdiag.ErrOnlyTCP); err != nil && !l.OnlyTCP {
 		return err
 	}
 	all, err := net.Interfaces()
@@ -84,4 +90,23 @@ func (l *Listening) read() error {
 		}
 	}
 	return err
+}
+
+// OnlyIPv4 reports whether a port has sockets, and none of them takes IPv6.
+func (l Listening) OnlyIPv4(protocol uint8, port uint16) bool {
+	var found, six bool
+	for _, s := range l.Sockets {
+		if s.Protocol == protocol && s.Local.Port() == port && !s.Local.Addr().IsLoopback() {
+			found, six = true, six || s.TakesIPv6()
+		}
+	}
+	return found && !six
+}
+
+func hasPublicIPv6() bool {
+	addrs, _ := net.InterfaceAddrs() // none after an error
+	return slices.ContainsFunc(addrs, func(a net.Addr) bool {
+		p, _ := netip.ParsePrefix(a.String())
+		return p.Addr().Is6() && p.Addr().IsGlobalUnicast() && !p.Addr().IsPrivate()
+	})
 }

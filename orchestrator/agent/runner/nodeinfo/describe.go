@@ -54,6 +54,8 @@ type Describer struct {
 	remapped, described bool
 	// shortage is the last result of checkDisk, and fullDir is the directory that has it.
 	shortage, fullDir string
+	// last is the engine's part of the last description.
+	last swarm.NodeDescription
 }
 
 // New returns a Describer. changed gets a value when the description may have changed.
@@ -68,6 +70,13 @@ func (n *Describer) Invalidate() {
 	n.described = false
 }
 
+// IgnoredLimits is placement.IgnoredLimits for this node.
+func (n *Describer) IgnoredLimits(l *swarm.Limit) []string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return placement.IgnoredLimits(&n.last, l)
+}
+
 // Describe implements agent.Engine.
 func (n *Describer) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	res, err := n.engine.API().Info(ctx, client.InfoOptions{})
@@ -76,7 +85,7 @@ func (n *Describer) Describe(ctx context.Context) (swarm.NodeDescription, error)
 	}
 	imageDirs := transfer.Dirs(res.Info)
 	n.mu.Lock()
-	n.imageDirs = imageDirs
+	n.imageDirs, n.last = imageDirs, describe(res.Info, nil)
 	n.engineRoot, n.remapped, n.described = res.Info.DockerRootDir, slices.Contains(res.Info.SecurityOptions, "name=userns"), true
 	n.mu.Unlock()
 	plugins, err := n.plugins(ctx)
@@ -173,6 +182,13 @@ func describe(i system.Info, plugins []swarm.PluginDescription) swarm.NodeDescri
 	for _, l := range label.All() {
 		if l.Needs.Plugin != "" {
 			d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(l.Needs))
+		}
+	}
+	for lack, has := range map[feature.Feature]bool{
+		feature.NoMemoryLimit: i.MemoryLimit, feature.NoCPULimit: i.CPUCfsQuota, feature.NoProcessLimit: i.PidsLimit,
+	} {
+		if !has {
+			d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(lack))
 		}
 	}
 	add("Authorization", i.Plugins.Authorization)

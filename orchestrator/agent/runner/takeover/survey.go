@@ -15,10 +15,12 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
 	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -74,7 +76,7 @@ func (h *Host) Survey(ctx context.Context, req project.SurveyRequest) (project.S
 	own, err := h.containers(ctx, req.Project)
 	for _, c := range own {
 		if d := describe(c); d.Running || !d.OneOff {
-			d.Image = h.imageOf(ctx, c)
+			d.Image, d.OnlyIPv4 = h.imageOf(ctx, c), h.onlyIPv4(ctx, c)
 			s.Containers = append(s.Containers, d)
 		}
 	}
@@ -92,6 +94,23 @@ func (h *Host) Survey(ctx context.Context, req project.SurveyRequest) (project.S
 		}
 	}
 	return s, errors.Join(err, volumesErr, networksErr, allErr, directoriesErr)
+}
+
+// onlyIPv4 returns project.Container.OnlyIPv4. The engine's proxy translates such connections, and hides their clients.
+func (h *Host) onlyIPv4(ctx context.Context, c container.InspectResponse) (ports []string) {
+	if !c.State.Running || c.NetworkSettings == nil || len(c.NetworkSettings.Ports) == 0 {
+		return nil
+	}
+	l, _ := netns.Inspect(ctx, h.Engine, c.ID) // after an error, no socket is known
+	protocols := map[network.IPProtocol]uint8{network.TCP: syscall.IPPROTO_TCP, network.UDP: syscall.IPPROTO_UDP}
+	for port, bindings := range c.NetworkSettings.Ports {
+		offered := slices.ContainsFunc(bindings, func(b network.PortBinding) bool { return b.HostIP.Is6() && !b.HostIP.IsLoopback() })
+		if offered && l.PublicIPv6 && l.OnlyIPv4(protocols[port.Proto()], port.Num()) {
+			ports = append(ports, port.String())
+		}
+	}
+	slices.Sort(ports)
+	return ports
 }
 
 // surveyDirectories adds the state of a project's directories to a survey. all are the engine's containers.
