@@ -136,6 +136,8 @@ step_projects() {
 	need compose-images
 	tests ./test/suites/compose/... -p 1 -v
 }
+# 10,000 cases have the same result in a task as in a plain container
+step_network() { tests ./test/suites/network -v -run LikeDocker; }
 # a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker
 step_migration() {
 	need bin/vm

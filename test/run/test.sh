@@ -33,6 +33,8 @@ step_guides() {
 step_drills() { rest_of ./test/suites/apps -parallel 3; }
 # test-full: projects behave as under Docker Compose, and move from it with their data
 step_compose() { rest_of ./test/suites/compose; }
+# test-full: what works in a plain container works in a task
+step_network() { rest_of ./test/suites/network; }
 # test-full: updates lose no call
 step_churn() { rest_of ./test/suites/churn; }
 # test-full: the package is reproducible, and is installed, upgraded, removed and purged
@@ -106,7 +108,7 @@ run_rest() {
 	for name in "${basic_steps[@]}"; do files+=("$results/$name.tests"); done
 	bin/tally left-out "${files[@]}" >$results/left-out || exit
 	lane 10 ui ${1:+lint portable}
-	lane 0 e2e dashboard
+	lane 0 e2e dashboard network
 	first=$!
 	lane 0 guides drills compose packages
 	wait $first $!

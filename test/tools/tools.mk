@@ -3,7 +3,8 @@
 .PHONY: tools last-release engine compose-images bin/vm bin/tally
 TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar apps/databases.tar apps/sql.tar manual/registry manual/internet \
 	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble ntfy/usr/bin/ntfy \
-	proxy/usr/bin/node issuers/node_modules projects/docker-compose projects/store-1.tar projects/store-2.tar wireguard/usr/bin/wg-quick)
+	proxy/usr/bin/node issuers/node_modules projects/docker-compose projects/store-1.tar projects/store-2.tar wireguard/usr/bin/wg-quick \
+	network/image.tar)
 
 # The machine's packages and their lists come first, since apt changes them for one caller at a time.
 tools: go-is-there ## all that make test-full needs: engines, images, servers and a browser
@@ -34,6 +35,10 @@ build/apps/databases.tar: test/suites/apps/images.sh test/suites/apps/witness.sh
 build/apps/sql.tar: test/suites/apps/images.sh test/suites/apps/sql.sh test/suites/apps/witness.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@echo "making an image of MariaDB and SQLite, $@"
 	@test/suites/apps/images.sh sql $@
+
+build/network/image.tar: test/suites/network/image.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
+	@echo "making an image of coturn and WireGuard, $@"
+	@test/suites/network/image.sh $(@D)
 
 # Only the long run and a benchmark need it.
 build/apps/patroni.tar: examples/postgres/Dockerfile test/suites/apps/patroni.sh test/tools/images.sh test/tools/unpack.sh | go-is-there

@@ -1,0 +1,111 @@
+package network
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
+)
+
+// limit is the name of a row in the manual's table.
+type limit string
+
+// The rows that generated cases can fall under.
+const (
+	listener        limit = "Listeners"
+	dockerUser      limit = "DOCKER-USER"
+	openConnections limit = "Open connections"
+	redirect        limit = "REDIRECT"
+	mtu             limit = "MTU"
+	oddPackets      limit = "Unusual packets"
+)
+
+// tableRow matches the name of a row, and its last column: a command, and the words with which that names the cause.
+var tableRow = regexp.MustCompile("(?m)^\\| \\*\\*(.+?)\\.\\*\\* .*\\| `(doctor|net trace)[^`]*`: (.+) \\|$")
+
+func TestLimitsAreNamed(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 2)
+	node := s.nodes[0]
+	s.meshctl("network", "create", "--driver", "overlay", "--ipv6", "net")
+	s.meshctl("service", "create", "--quiet", "--name", "app", "--network", "net", "--constraint", "node.hostname==node1",
+		"--publish", "6000:5000", "--publish", "6000:5000/udp", "--publish", "6001:5001", "--label", "mesh.allow.to=any", "meshd/sample", "sleep", "1h")
+	app := s.container(0, "com.docker.swarm.service.name=app")
+	serveEcho(t, app, "4", netip.AddrPortFrom(netip.IPv4Unspecified(), 5000))
+	serveEcho(t, app, "4", netip.AddrPortFrom(app.addrs[0], 5001))
+	floating := s.labAddr(0, furtherAddr).String()
+	s.meshctl("address", "create", floating)
+	node.sh(t, "ip address add 2001:db8::1/128 dev lo; iptables -w -I DOCKER-USER -p tcp --dport 5000 -j DROP")
+	// As vmxnet3 does, the second node's card gives TCP in the tunnel a wrong checksum.
+	need.Programs(t, "ethtool")
+	s.nodes[1].sh(t, `ethtool -K eth0 tx off; nft 'table netdev card { chain out { type filter hook egress device eth0 priority 0;
+		udp dport 4789 @th,224,16 0x0800 @th,312,8 6 @ih,464,16 set 0x1234; }; }'`)
+
+	said := map[string]string{}
+	said["doctor"], _ = s.tryMeshctl("doctor", "--all")
+	for _, to := range []string{"app:5000/udp", fmt.Sprint(node.addrs[0], ":6000"), fmt.Sprint(node.addrs[0], ":80"), floating + ":6000"} {
+		out, _ := s.tryMeshctl("net", "trace", "app.1", to)
+		said["net trace"] += out
+	}
+	if !strings.Contains(said["doctor"], "node2 -> node1: TCP in the tunnel") || strings.Contains(said["doctor"], "node1 -> node2: TCP") {
+		t.Errorf("want a finding about the second node's checksums only, got:\n%s", said["doctor"])
+	}
+	manual, err := os.ReadFile(need.Path("docs/like-docker.md"))
+	must(t, err)
+	rows := map[limit]bool{}
+	for _, row := range tableRow.FindAllStringSubmatch(string(manual), -1) {
+		rows[limit(row[1])] = true
+		for words := range strings.SplitSeq(row[3], ", or ") {
+			if !strings.Contains(said[row[2]], strings.Trim(words, `"`)) {
+				t.Errorf("%s: %s does not say %s:\n%s", row[1], row[2], words, said[row[2]])
+			}
+		}
+	}
+	if all := strings.Count(string(manual), "\n| **"); all != len(rows) {
+		t.Errorf("only %d of %d rows say what names them", len(rows), all)
+	}
+	for _, l := range []limit{listener, dockerUser, openConnections, redirect, mtu, oddPackets} {
+		if !rows[l] {
+			t.Errorf("the manual has no row %s", l)
+		}
+	}
+}
+
+// A node that has joined under an earlier version closes no port by itself.
+func TestUpgradedNodeIgnoresDockerUser(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1)
+	s.meshctl("service", "create", "--quiet", "--name", "app", "--publish", "5000:5000", "meshd/sample", "sleep", "1h")
+	serveEcho(t, s.container(0, "com.docker.swarm.service.name=app"), "4", netip.AddrPortFrom(netip.IPv4Unspecified(), 5000))
+	await := func(what string, open bool, says string) {
+		eventually.Within(time.Minute).Every(time.Second).NoError(t, what, func() error {
+			o := call{}.run(s.client, 0, netip.AddrPortFrom(s.nodes[0].addrs[0], 5000), briefly)
+			if out, _ := s.tryMeshctl("doctor", "--all"); open != (o.failure == "") || !strings.Contains(out, says) {
+				return fmt.Errorf("%+v: %s", o, out)
+			}
+			return nil
+		})
+	}
+	restart := func(flags string) {
+		s.save("meshd", fmt.Sprintf("#!/bin/sh\nexec %s/meshd %s \"$@\"\n", *binFlag, flags))
+		must(t, os.Chmod(s.dir+"/meshd", 0o755))
+		must(t, s.Signal(t.Context(), "node1", "meshd", syscall.SIGTERM))
+		must(t, s.WaitEnded(t.Context(), "node1", "meshd"))
+		must(t, s.Replace("node1", s.dir+"/meshd"))
+		must(t, s.Start(t.Context(), "node1"))
+	}
+	s.nodes[0].sh(t, fmt.Sprint("iptables -w -I DOCKER-USER -j DROP -s ", s.client.addrs[0]))
+	await("a new node obeys", false, "none of its rules")
+	must(t, os.Remove(s.Disk("node1")+"/meshd/docker-user"))
+	restart("")
+	await("an upgraded node only names the rule", true, "add --docker-user")
+	restart("--docker-user")
+	await("it obeys with the flag", false, "none of its rules")
+}
