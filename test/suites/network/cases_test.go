@@ -21,8 +21,8 @@ type testCase struct {
 	learnsMTU bool
 	// ahead says why a task may respond differently.
 	ahead string
-	// deniable is set if the container's or the host's firewall decides about it.
-	deniable bool
+	// denied is set if a rule of the scene may be the reason why it fails with the plain container.
+	denied bool
 }
 
 func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
@@ -69,7 +69,8 @@ func (w *world) newCase(r *rand.Rand) testCase {
 // inbound calls a published port of the first node.
 func (w *world) inbound(r *rand.Rand, v6 int) testCase {
 	c, port := newCall(r), oneOf[uint16](r, onAll, onAll, onAll, onAll, onIPv4, onEth0, onLoopback, onNothing, renumbered)
-	from, to, way := oneOf(r, "the client", "the client", "the client", "the node", "a container", "itself"), w.nodes[0].addrs[v6], "its address"
+	from := oneOf(r, "the client", "the client", "the client", "the node", "a container", "itself")
+	to, way := w.nodes[0].addrs[v6], "its address"
 	switch {
 	case w.scene.further && from != "itself" && r.IntN(2) == 0:
 		to, way = w.labAddr(v6, furtherAddr), "a further address"
@@ -83,7 +84,7 @@ func (w *world) inbound(r *rand.Rand, v6 int) testCase {
 	}
 	tc := testCase{
 		kind: fmt.Sprintf("%s from %s to %s", protocolOf(c, v6), from, way), details: fmt.Sprintf("port +%d, %v", port, c),
-		deniable: from == "the client" && offset == port,
+		denied: w.scene.denies && from == "the client",
 	}
 	switch {
 	case port == onIPv4 && v6 == 1, port == onEth0 && from == "itself":
@@ -101,6 +102,10 @@ func (w *world) inbound(r *rand.Rand, v6 int) testCase {
 			return c.run(s.host, 0, netip.AddrPortFrom(s.node.addrs[v6], s.base+offset), patience)
 		}
 		h := map[string]host{"the client": w.client, "the node": w.nodes[0], "a container": w.neighbour}[from]
+		if s.name == w.subjects[0].name && from == "the client" && w.scene.knowsClient {
+			// After a REDIRECT, Docker's proxy would hide the client from the container's rules.
+			return c.run(h, 0, netip.AddrPortFrom(to, s.base+port), patience)
+		}
 		return c.run(h, 0, netip.AddrPortFrom(to, s.base+offset), patience)
 	}
 	return tc
@@ -112,7 +117,7 @@ func (w *world) craftedInbound(r *rand.Rand, v6 int) testCase {
 	if r.IntN(2) == 0 {
 		c.order, kind = 1+r.Uint64N(999), "fragments in any order"
 	}
-	tc := testCase{kind: protocolOf(call{udp: true}, v6) + ", " + kind, details: c.String(), deniable: true}
+	tc := testCase{kind: protocolOf(call{udp: true}, v6) + ", " + kind, details: c.String(), denied: w.scene.denies}
 	if v6 == 1 && c.headers > 3 {
 		tc.limit = oddPackets
 	}
@@ -124,7 +129,7 @@ func (w *world) craftedInbound(r *rand.Rand, v6 int) testCase {
 
 // outbound calls a server outside, from any port or from a published one.
 func (w *world) outbound(r *rand.Rand, v6 int) testCase {
-	c, port, own := newCall(r), rarely[uint16](r, echoPort, echoPort+1), uint16(relayPorts+r.IntN(32))
+	c, port, own := newCall(r), rarely[uint16](r, echoPort, echoPort+1), uint16(relayPorts+r.IntN(len(w.relays)))
 	toNode, relays := r.IntN(4) == 0, c.udp && r.IntN(2) == 0
 	tc := testCase{kind: fmt.Sprintf("%s from the container, to its node %t, from a published port %t", protocolOf(c, v6), toNode, relays)}
 	tc.details, tc.learnsMTU = fmt.Sprintf("port %d, %v", port, c), c.udp && c.response > smallestMTU
@@ -138,6 +143,9 @@ func (w *world) outbound(r *rand.Rand, v6 int) testCase {
 		}
 		if relays {
 			from = s.base + own
+			turn := &w.relays[own-relayPorts] // a second case would get another port, to which other rules apply
+			turn.Lock()
+			defer turn.Unlock()
 		}
 		return c.run(s.host, from, netip.AddrPortFrom(to, port), patience)
 	}
@@ -167,7 +175,7 @@ func (w *world) ping(r *rand.Rand, v6 int) testCase {
 
 func (w *world) lookup(r *rand.Rand, _ int) testCase {
 	l := newLookup(r)
-	tc := testCase{kind: "lookup " + l.own, details: fmt.Sprintf("%+v", l), deniable: l.own == ""}
+	tc := testCase{kind: "lookup " + l.own, details: fmt.Sprintf("%+v", l), denied: w.scene.deniesNames && l.own == ""}
 	switch {
 	case l.own != "" && l.qtype == dns.TypeANY:
 		tc.ahead = "it has a record for ANY (RFC 8482)"

@@ -36,7 +36,8 @@ func TestLimitsAreNamed(t *testing.T) {
 	node := s.nodes[0]
 	s.meshctl("network", "create", "--driver", "overlay", "--ipv6", "net")
 	s.meshctl("service", "create", "--quiet", "--name", "app", "--network", "net", "--constraint", "node.hostname==node1",
-		"--publish", "6000:5000", "--publish", "6000:5000/udp", "--publish", "6001:5001", "--label", "mesh.allow.to=any", "meshd/sample", "sleep", "1h")
+		"--publish", "6000:5000", "--publish", "6000:5000/udp", "--publish", "6001:5001", "--label", "mesh.allow.to=any",
+		"meshd/sample", "sleep", "1h")
 	app := s.container(0, "com.docker.swarm.service.name=app")
 	serveEcho(t, app, "4", netip.AddrPortFrom(netip.IPv4Unspecified(), 5000))
 	serveEcho(t, app, "4", netip.AddrPortFrom(app.addrs[0], 5001))
@@ -50,7 +51,8 @@ func TestLimitsAreNamed(t *testing.T) {
 
 	said := map[string]string{}
 	said["doctor"], _ = s.tryMeshctl("doctor", "--all")
-	for _, to := range []string{"app:5000/udp", fmt.Sprint(node.addrs[0], ":6000"), fmt.Sprint(node.addrs[0], ":80"), floating + ":6000"} {
+	own := node.addrs[0].String()
+	for _, to := range []string{"app:5000/udp", own + ":6000", own + ":6000/udp", own + ":80", floating + ":6000"} {
 		out, _ := s.tryMeshctl("net", "trace", "app.1", to)
 		said["net trace"] += out
 	}

@@ -120,7 +120,8 @@ func (u *upstream) respond(t testing.TB, q *dns.Msg, place string, tcp bool) *dn
 	}
 	if opt != nil {
 		size = int(opt.UDPSize())
-		m.SetEdns0(4096, opt.Do()).IsEdns0().Option = slices.DeleteFunc(opt.Option, func(o dns.EDNS0) bool { return o.Option() != dns.EDNS0SUBNET })
+		subnets := slices.DeleteFunc(opt.Option, func(o dns.EDNS0) bool { return o.Option() != dns.EDNS0SUBNET })
+		m.SetEdns0(4096, opt.Do()).IsEdns0().Option = subnets
 	}
 	if tcp {
 		size = dns.MaxMsgSize

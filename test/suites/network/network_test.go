@@ -39,6 +39,8 @@ type world struct {
 	neighbour host
 	upstream  *upstream
 	scene     traits
+	// relays has a lock for each published port from which containers call.
+	relays [32]sync.Mutex
 
 	mu sync.Mutex
 	// differences has descriptions by kind of case, and counts the number of cases by how they have ended.
@@ -49,7 +51,8 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	w := &world{site: newSite(t, 2), upstream: &upstream{}, differences: map[string][]string{}, counts: map[string]int{}}
 	w.subjects = w.startSubjects()
-	w.save("neighbour/compose.yaml", `{services: {neighbour: {image: meshd/sample, command: [sleep, 24h]}}, networks: {default: {enable_ipv6: true}}}`)
+	w.save("neighbour/compose.yaml",
+		`{services: {neighbour: {image: meshd/sample, command: [sleep, 24h]}}, networks: {default: {enable_ipv6: true}}}`)
 	w.compose("-f", "neighbour/compose.yaml", "up", "--detach")
 	w.neighbour = w.container(0, "com.docker.compose.service=neighbour")
 	w.apply("[ $v = -6 ] || ip address add $nameserver/32 dev eth0", w.client)
@@ -134,7 +137,7 @@ func (w *world) knownCallers() (all []testCase) {
 			eventually.True(w.t, "a response of "+s.name, func() bool { return c.exchange(conn, briefly).failure == "" })
 		}
 		known := testCase{
-			kind: "a UDP client that has called before", details: addr.String(), deniable: true,
+			kind: "a UDP client that has called before", details: addr.String(), denied: w.scene.denies,
 			run: func(s subject, patience time.Duration) outcome {
 				return c.exchange(conns[s.name], min(patience, time.Second))
 			},
@@ -155,7 +158,7 @@ func (w *world) firstCalls() (cases []testCase) {
 		}
 		for _, from := range []host{w.client, w.nodes[0]} {
 			cases = append(cases, testCase{
-				kind: "the first connection", details: fmt.Sprint(from.addrs[v6], " to ", addr), deniable: from == w.client,
+				kind: "the first connection", details: fmt.Sprint(from.addrs[v6], " to ", addr), denied: w.scene.denies && from == w.client,
 				run: func(s subject, patience time.Duration) outcome {
 					return call{}.run(from, 0, netip.AddrPortFrom(addr, s.base+onAll), min(patience, time.Second))
 				},
@@ -229,7 +232,7 @@ func (w *world) judge(c testCase, want, got outcome) string {
 		return "works"
 	case !works && !should && (want.failure != refused || got.failure != silent):
 		return "fails with both"
-	case works && !should && (!c.deniable || !w.scene.denies), works && c.ahead != "":
+	case works && !should && !c.denied, works && c.ahead != "":
 		return "works better"
 	case c.limit != "":
 		return "is in the table"

@@ -14,14 +14,16 @@ type setting struct {
 
 // traits say what a scene offers to cases.
 type traits struct {
-	// denies is set if a case must fail where it does with the plain container.
-	denies bool
+	// denies is set if a client's call must fail where it does with the plain container. deniesNames says the same of lookups.
+	denies, deniesNames bool
 	// further and redirects are set if the first node has a further address, and rules that redirect ports.
 	further, redirects bool
 	// namesPorts is set if a rule in DOCKER-USER names the ports of containers.
 	namesPorts bool
 	// sparesOpen is set if a rule in DOCKER-USER denies only new connections.
 	sparesOpen bool
+	// knowsClient is set if the containers have rules or routes for the client's address.
+	knowsClient bool
 }
 
 // inChain returns a setting that inserts rules at the beginning of a chain. table may be empty.
@@ -64,7 +66,8 @@ func hostSettings() []setting {
 			"-s $client -m conntrack --ctstate NEW -j ACCEPT", "-i eth0 -p udp --dport 6000:6299 -j DROP"),
 		{
 			name: "redirected ports", traits: traits{redirects: true},
-			do: `for base in 6000 6100 6200; do for i in 0 1 2 3 4 5; do echo "add element $ip own ports { $((base+i+1000)) : $((base+i)) }"; done; done |
+			do: `for base in 6000 6100 6200; do for i in 0 1 2 3 4 5; do
+					echo "add element $ip own ports { $((base+i+1000)) : $((base+i)) }"; done; done |
 				{ echo "table $ip own { map ports { type inet_service : inet_service; }
 					chain in { type nat hook prerouting priority dstnat; meta l4proto { tcp, udp } fib daddr type local redirect to th dport map @ports; }
 					chain out { type nat hook output priority -100; meta l4proto { tcp, udp } fib daddr type local redirect to th dport map @ports; }
@@ -88,19 +91,21 @@ func hostSettings() []setting {
 }
 
 func containerSettings() []setting {
-	denies := traits{denies: true}
 	return []setting{
 		{name: "nothing"},
 		{
 			name: "its name server behind a VPN",
 			do:   "[ $v = -6 ] || ip address add $nameserver/32 dev lo", undo: "[ $v = -6 ] || ip address delete $nameserver/32 dev lo",
 		},
-		inChain("a kill switch for names", "", "OUTPUT", denies, "! -o lo -p udp --dport 53 -j REJECT", "! -o lo -p tcp --dport 53 -j REJECT"),
+		inChain("a kill switch for names", "", "OUTPUT", traits{deniesNames: true},
+			"! -o lo -p udp --dport 53 -j REJECT", "! -o lo -p tcp --dport 53 -j REJECT"),
 		inChain("a firewall that admits eth0", "", "INPUT", traits{}, "-i lo -j ACCEPT", "-i eth0 -j ACCEPT", "-j DROP"),
-		inChain("a ban of the client", "", "INPUT", denies, established+" -j ACCEPT", "-s $client -j DROP"),
+		inChain("a ban of the client", "", "INPUT", traits{denies: true, knowsClient: true},
+			established+" -j ACCEPT", "-s $client -j DROP"),
 		{
-			name: "masquerading on eth0, as in a VPN server",
-			do: `[ $v = -4 ] || exit 0; ip address add 10.8.0.2/32 dev lo; ip route add $client $(ip route show default | cut -d ' ' -f 2-5) src 10.8.0.2
+			name: "masquerading on eth0, as in a VPN server", traits: traits{knowsClient: true},
+			do: `[ $v = -4 ] || exit 0; ip address add 10.8.0.2/32 dev lo
+				ip route add $client $(ip route show default | cut -d ' ' -f 2-5) src 10.8.0.2
 				$iptables -t nat -A POSTROUTING -s 10.8.0.2 -o eth0 -j MASQUERADE`,
 			undo: `[ $v = -4 ] || exit 0; ip route delete $client; ip address delete 10.8.0.2/32 dev lo
 				$iptables -t nat -D POSTROUTING -s 10.8.0.2 -o eth0 -j MASQUERADE`,
@@ -109,7 +114,7 @@ func containerSettings() []setting {
 }
 
 func (a traits) and(b traits) traits {
-	a.denies = a.denies || b.denies // the settings of containers have no others
+	a.denies, a.deniesNames, a.knowsClient = a.denies || b.denies, b.deniesNames, b.knowsClient // the settings of containers have no others
 	return a
 }
 
