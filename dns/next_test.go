@@ -92,7 +92,8 @@ func TestUpstreamsInsideShareNoAnswers(t *testing.T) {
 	})
 	wantAnswer(t, addr, "example.org.", "NOERROR [192.0.2.1]")
 	second := mdns.Client{Dialer: &net.Dialer{LocalAddr: &net.UDPAddr{IP: net.IPv4(127, 0, 0, 2)}}, Timeout: time.Minute}
-	if m, _, err := second.Exchange(new(mdns.Msg).SetQuestion("example.org.", mdns.TypeA), addr); err != nil || describe(m) != "NOERROR [192.0.2.2]" {
+	outside := new(mdns.Msg).SetQuestion("example.org.", mdns.TypeA)
+	if m, _, err := second.Exchange(outside, addr); err != nil || describe(m) != "NOERROR [192.0.2.2]" {
 		t.Errorf("the second client got %v, %v", m, err)
 	}
 }

@@ -35,7 +35,8 @@ type Datapath struct {
 // String returns a description for users.
 func (d Datapath) String() string { return fmt.Sprintf("%s: %s", d.Driver, d.Why) }
 
-// UserChains returns the chains DOCKER-USER that may deny packets. Without eBPF there are none to judge: packets pass FORWARD, as in Docker.
+// UserChains returns the chains DOCKER-USER that may deny packets. Without eBPF there are none to judge: packets pass FORWARD,
+// as in Docker.
 func (d Datapath) UserChains() (report.UserChains, error) {
 	if d.Driver == overlay.DriverBridge {
 		return nil, nil

@@ -23,7 +23,8 @@ func UserRules(chains report.UserChains, differing []string, err error) []Findin
 }
 
 // solveLimits is the advice for a kernel that lacks a controller of cgroups.
-const solveLimits = "enable the controller in the kernel; on a Raspberry Pi, add cgroup_enable=memory to /boot/firmware/cmdline.txt and reboot"
+const solveLimits = "enable the controller in the kernel; " +
+	"on a Raspberry Pi, add cgroup_enable=memory to /boot/firmware/cmdline.txt and reboot"
 
 // IgnoredLimits returns the finding for services with limits of the kinds that the engine discards.
 func IgnoredLimits(services, kinds []string) []Finding {

@@ -126,8 +126,9 @@ func (p pair) ports() (out []Finding) {
 func (p pair) tunnel() []Finding {
 	switch a := p.own.Arrived; {
 	case a.LosesTCP:
-		return p.incoming("offload", fmt.Sprintf("on %s, and then on the other nodes, run at each boot: ethtool -K INTERFACE tx-checksum-ip-generic off; "+
-			"VMware's network cards need that", p.peer), "TCP in the tunnel is lost or has a wrong checksum, although other packets arrive")
+		advice := fmt.Sprintf("on %s, and then on the other nodes, run at each boot: "+
+			"ethtool -K INTERFACE tx-checksum-ip-generic off; VMware's network cards need that", p.peer)
+		return p.incoming("offload", advice, "TCP in the tunnel is lost or has a wrong checksum, although other packets arrive")
 	case a.Full:
 		return nil
 	case a.Small:

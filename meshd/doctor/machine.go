@@ -281,7 +281,8 @@ func firewall(p ports.Ports) []Finding {
 	}
 	var out []Finding
 	if len(owned) > 0 {
-		out = append(out, problem(Firewall, `run "meshctl setup": it sets NftablesTableOwner=no, so that other programs may change firewalld's rules`,
+		out = append(out, problem(Firewall,
+			`run "meshctl setup": it sets NftablesTableOwner=no, so that other programs may change firewalld's rules`,
 			"these chains drop the DNS queries of containers and connections to published ports, and only their owner can change them: %s", strings.Join(owned, ", ")))
 	}
 	if len(chains) == 0 {

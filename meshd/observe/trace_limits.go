@@ -27,11 +27,13 @@ func (r route) limits() (out []string) {
 	}{
 		{r.udp, "a datagram above the MTU must be allowed to travel in fragments"},
 		{r.published && !r.udp, "a new firewall rule does not end open TCP connections"},
+		{r.published && r.udp, "a new firewall rule reaches a known UDP client within 15 seconds"},
 		{r.published, "firewall marks do not choose the route of responses"},
 		{r.ownNode && !r.published, "REDIRECT rules do not apply to connections of containers"},
 		{r.ipv6 && (r.vip || r.published) || r.udp && r.vip, "fragments that overtake the first one on the way to a virtual IP are lost, " +
 			"and so are packets with more than four IPv6 extension headers"},
-		{r.udp && (r.vip || r.published), "one source port should reach a task in one way only: directly, by its virtual IP, or through one node"},
+		{r.udp && (r.vip || r.published), "one source port should reach a task in one way only: " +
+			"directly, by its virtual IP, or through one node"},
 		{r.limited, "under network policy, the node asks the task's name servers; a UDP response after two idle minutes is a new connection; " +
 			"and forbidden packets with IP options get no refusal"},
 		{r.floating, "when a floating address moves, connections of its two holders may break, and others need keepalives after a power cut"},

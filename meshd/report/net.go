@@ -56,8 +56,8 @@ func (all UserChains) Advice() string {
 		return "add --docker-user to MESHD_FLAGS in /etc/default/meshd and restart meshd, unless it has --keep-firewall or --bypass-firewall; " +
 			"or move the rules to INPUT"
 	}
-	return "they see the node's address and the published port, not those of the container: " +
-		"match the client with -s or -i, and the port with -m conntrack --ctorigdstport; an ACCEPT overrules INPUT, so use RETURN"
+	return "use RETURN in place of ACCEPT, which overrules INPUT; match the client with -s or -i, and the port with " +
+		"-m conntrack --ctorigdstport, since rules see the node's address and the published port, not those of the container"
 }
 
 // Checks contains the reports of all nodes that answered.

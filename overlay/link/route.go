@@ -24,7 +24,8 @@ type Route struct {
 // Routes lists the routes that PutRoute created, by destination.
 func (c *Netlink) Routes() (map[netip.Addr]Route, error) {
 	routes, err := dump(func() ([]netlink.Route, error) {
-		return c.h.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_TABLE)
+		const inAllTables = netlink.RT_FILTER_PROTOCOL | netlink.RT_FILTER_TABLE
+		return c.h.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol}, inAllTables)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list routes: %w", err)

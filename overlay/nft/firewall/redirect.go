@@ -20,8 +20,8 @@ import (
 // dropped, but gets a loopback address as its source, to which the kernel's refusal then goes.
 //
 // The load balancer marks the responses, and sends them to lo as well. They pass connection tracking, get the address and the port that
-// the client has called, and leave like packets of the node. Those for a container on a bridge do not get that far: the engine's rules in the
-// table raw drop what arrives for it on another device.
+// the client has called, and leave like packets of the node. Those for a container on a bridge do not get that far: the engine's rules in
+// the table raw drop what arrives for it on another device.
 
 // RedirectTable has the rules.
 const RedirectTable = "meshd_redirect"

@@ -78,7 +78,8 @@ func callRule() string {
 	return fmt.Sprintf("%s -m mark --mark %#x/%#[2]x -m comment --comment %s -j %s\n", inputChain, userMark, callComment, userChain)
 }
 
-// changeCall uses the host's iptables. Its variant for nftables creates INPUT only on demand, and refuses a table that differs from its own.
+// changeCall uses the host's iptables. Its variant for nftables creates INPUT only on demand, and refuses a table that differs
+// from its own.
 func changeCall(input Opening, insert string) error {
 	tool := toolFor(input)
 	rules, err := tool.run("-S", inputChain)
