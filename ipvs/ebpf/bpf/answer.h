@@ -65,8 +65,8 @@ static __always_inline int to_client(struct __sk_buff *skb, struct scratch *s, c
 	}
 	if (f->flags & FLOW_FROM_LO)
 		return to_self(skb);
-	if (f->ifindex == LO_IFINDEX || has_ipsec()) {
-		skb->mark = f->ifindex == LO_IFINDEX ? REDIRECTED_MARK : MESH_OUTPUT_MARK;
+	if (f->ifindex == REDIRECTED_IFINDEX || has_ipsec()) {
+		skb->mark = f->ifindex == REDIRECTED_IFINDEX ? REDIRECTED_MARK : MESH_OUTPUT_MARK;
 		return to_self(skb);
 	}
 	s->ifindex = f->ifindex;

@@ -183,7 +183,8 @@ struct node {
 #define ADMIT 0x4d000000
 #define ADMIT_MASK 0xff000000
 #define ADMIT_LAYER3 0x800000 /* the device has no Ethernet header */
-#define ADMIT_IFINDEX 0x7fffff /* that of lo if a rule of the host has redirected the packet, see firewall/redirect.go */
+#define ADMIT_IFINDEX 0x7fffff
+#define REDIRECTED_IFINDEX ADMIT_IFINDEX /* a rule of the host has redirected the packet, see firewall/redirect.go */
 /* Priority of sockets of the node that connect to a published port, see keep_destination(). */
 #define FROM_NODE 0x4e000000
 /* Priority of responses on lo to a UDP socket of the node, whose own port may be a published one. */

@@ -103,7 +103,7 @@ static __always_inline int returns_directly(const struct scratch *s, const struc
 	struct backend_key k = { .service = s->flow.service, .addr = s->flow.dst, .port = s->flow.backend_port };
 	__u32 *own, *state;
 
-	if (from || s->layer3 || s->retried || s->ifindex == LO_IFINDEX || !(service->local & SERVICE_RETURN))
+	if (from || s->layer3 || s->retried || s->ifindex == REDIRECTED_IFINDEX || !(service->local & SERVICE_RETURN))
 		return 0;
 	own = bpf_map_lookup_elem(&node_addrs, &s->p.dst);
 	if (!own || *own != NODE_ADDR_TUNNEL)

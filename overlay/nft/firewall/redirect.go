@@ -29,6 +29,8 @@ const RedirectTable = "meshd_redirect"
 const (
 	// redirectedMark is REDIRECTED_MARK of ipvs/ebpf/bpf/answer.h.
 	redirectedMark = 0x6d726564
+	// redirectedIndex is REDIRECTED_IFINDEX of ipvs/ebpf/bpf/desired.h. It stands for the device on which a request has arrived.
+	redirectedIndex = 0x7fffff
 	// redirectComment changes whenever the rules do, so that those of another version are replaced.
 	redirectComment = "redirected ports, 1"
 	// The chains that the kernel calls, and those that they go to.
@@ -96,7 +98,7 @@ func requestRules(v6 bool) [][]expr.Any {
 	return [][]expr.Any{
 		slices.Concat(hasSocket(), rule.Accept()),
 		slices.Concat(otherThan(unix.IPPROTO_TCP), otherThan(unix.IPPROTO_UDP), rule.Accept()),
-		slices.Concat(rule.PutPriority(admitMark|rule.Loopback), rule.CopyToLoopback(v6), rule.PutPriority(0)),
+		slices.Concat(rule.PutPriority(admitMark|redirectedIndex), rule.CopyToLoopback(v6), rule.PutPriority(0)),
 		slices.Concat(rule.Confirmed(), rule.Discard()),
 		rule.SetAddr(loopback, rule.Source),
 	}
