@@ -12,7 +12,6 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/nft/firewall"
-	"github.com/meshd/meshd/overlay/userchain"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -157,33 +156,3 @@ func OpenToAll(v6 bool, port uint16) (bool, error) { return firewall.OpenToAll(v
 
 // DefaultGateways lists the gateways of the machine's IPv4 default routes.
 func DefaultGateways() ([]netip.Addr, error) { return link.DefaultGateways() }
-
-// UserChains returns the chains DOCKER-USER that may deny packets.
-func UserChains() (chains []userchain.Chain, err error) {
-	err = firewall.UserRules(func(called bool, rules string) {
-		chains = append(chains, userchain.Chain{Rules: userchain.RulesIn(rules), Called: called, Local: localPrefixes()})
-	})
-	slices.SortFunc(chains, func(a, b userchain.Chain) int { return slices.Compare(a.Rules, b.Rules) })
-	return chains, err
-}
-
-// localPrefixes returns userchain.Chain.Local.
-func localPrefixes() (all []netip.Prefix) {
-	addrs, _ := LocalAddrs() // after an error, fewer rules count as differing
-	for _, a := range addrs {
-		all = append(all, netip.PrefixFrom(a, a.BitLen()))
-	}
-	routes, _ := HostRoutes()
-	for _, r := range routes {
-		if userchain.IsBridge(r.Device) {
-			all = append(all, r.Prefix)
-		}
-	}
-	return all
-}
-
-// RulesGeneration returns a number that changes with the rules of nftables, or zero if it is unknown.
-func RulesGeneration() uint32 {
-	n, _ := firewall.Generation()
-	return n
-}

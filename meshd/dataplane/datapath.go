@@ -13,7 +13,6 @@ import (
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/ipvs/nat"
 	"github.com/meshd/meshd/meshd/observe"
-	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/multicast"
@@ -34,15 +33,6 @@ type Datapath struct {
 
 // String returns a description for users.
 func (d Datapath) String() string { return fmt.Sprintf("%s: %s", d.Driver, d.Why) }
-
-// UserChains returns the chains DOCKER-USER that may deny packets. Without eBPF there are none to judge: packets pass FORWARD,
-// as in Docker.
-func (d Datapath) UserChains() (report.UserChains, error) {
-	if d.Driver == overlay.DriverBridge {
-		return nil, nil
-	}
-	return overlay.UserChains()
-}
 
 // Kernel has the parts of the data plane that depend on what the kernel supports.
 type Kernel struct {

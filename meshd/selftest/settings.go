@@ -7,9 +7,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/overlay"
 )
 
 // This file finds settings of the machine and of services that do not work together.
@@ -59,5 +59,5 @@ func Stamp(e *Examiner) string {
 			sum += p.PublishedPort<<16 + p.TargetPort
 		}
 	})
-	return fmt.Sprint(overlay.RulesGeneration(), sum, len(e.ignoredLimits()))
+	return fmt.Sprint(dataplane.RulesGeneration(), sum, len(e.ignoredLimits()))
 }

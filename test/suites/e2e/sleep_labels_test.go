@@ -164,6 +164,7 @@ var sleepCases = []sleepCase{
 	{label: "mesh.compose=NAME"},
 	{label: "mesh.container-name=NAME", flags: "--container-label mesh.compose=NAME"},
 	{label: "mesh.expose=8080", flags: "--container-label mesh.compose=NAME"},
+	{label: "mesh.eth0=ingress"},
 	{label: "mesh.in-place=NODE:/srv/shop"},
 	{label: "mesh.data-node=NODE"},
 	{label: "mesh.image={}"},

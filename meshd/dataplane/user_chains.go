@@ -1,0 +1,45 @@
+package dataplane
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/nft/firewall"
+	"github.com/meshd/meshd/overlay/userchain"
+)
+
+// UserChains returns the chains DOCKER-USER that may deny packets. Without eBPF there are none to judge: packets pass FORWARD,
+// as in Docker.
+func (d Datapath) UserChains() (chains report.UserChains, err error) {
+	if d.Driver == overlay.DriverBridge {
+		return nil, nil
+	}
+	err = firewall.UserRules(func(called bool, rules string) {
+		chains = append(chains, userchain.Chain{Rules: userchain.RulesIn(rules), Called: called, Local: localPrefixes()})
+	})
+	slices.SortFunc(chains, func(a, b userchain.Chain) int { return slices.Compare(a.Rules, b.Rules) })
+	return chains, err
+}
+
+// localPrefixes returns userchain.Chain.Local.
+func localPrefixes() (all []netip.Prefix) {
+	addrs, _ := overlay.LocalAddrs() // after an error, fewer rules count as differing
+	for _, a := range addrs {
+		all = append(all, netip.PrefixFrom(a, a.BitLen()))
+	}
+	routes, _ := overlay.HostRoutes()
+	for _, r := range routes {
+		if userchain.IsBridge(r.Device) {
+			all = append(all, r.Prefix)
+		}
+	}
+	return all
+}
+
+// RulesGeneration returns a number that changes with the rules of nftables, or zero if it is unknown.
+func RulesGeneration() uint32 {
+	n, _ := firewall.Generation()
+	return n
+}
