@@ -12,7 +12,7 @@ import (
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
-var meshLabel = regexp.MustCompile(`\bmesh\.[a-z][a-z.-]*[a-z]\b`)
+var meshLabel = regexp.MustCompile(`\bmesh\.[a-z][a-z.-]*[a-z][0-9]?\b`)
 
 // The reference must explain each label that users can set, and no page may name another one.
 func TestLabelsMatchTheCode(t *testing.T) {
