@@ -205,13 +205,15 @@ func burst(u *upstream, h host, n int, tcp bool, patience time.Duration) outcome
 	l := lookup{qtype: dns.TypeA, class: dns.ClassINET, rd: true, tcp: tcp, records: 1, delay: time.Second}
 	for range n {
 		all.Go(func() {
-			o := outcome{failure: silent}
-			for try := 0; try < 3 && o.failure == silent; try++ { // a socket's buffer may overflow
-				o = l.run(u, h, patience/2)
+			for range 3 { // a socket's buffer may overflow, or a busy machine may delay the upstream. A refusal at once is final
+				began := time.Now()
+				if l.run(u, h, patience/2).failure == "" {
+					return
+				} else if time.Since(began) < l.delay {
+					break
+				}
 			}
-			if o.failure != "" {
-				failures.Add(1)
-			}
+			failures.Add(1)
 		})
 	}
 	if all.Wait(); failures.Load() > 0 {

@@ -157,12 +157,15 @@ func (w *world) firstCalls() (cases []testCase) {
 			addr = w.labAddr(v6, furtherAddr)
 		}
 		for _, from := range []host{w.client, w.nodes[0]} {
-			cases = append(cases, testCase{
-				kind: "the first connection", details: fmt.Sprint(from.addrs[v6], " to ", addr), denied: w.scene.denies && from == w.client,
-				run: func(s subject, patience time.Duration) outcome {
-					return call{}.run(from, 0, netip.AddrPortFrom(addr, s.base+onAll), min(patience, time.Second))
-				},
-			})
+			for _, c := range []call{{}, {udp: true}} {
+				cases = append(cases, testCase{
+					kind: "the first connection", details: fmt.Sprint(from.addrs[v6], " to ", addr, ", ", c),
+					denied: w.scene.denies && from == w.client,
+					run: func(s subject, patience time.Duration) outcome {
+						return c.run(from, 0, netip.AddrPortFrom(addr, s.base+onAll), min(patience, time.Second))
+					},
+				})
+			}
 		}
 		cases = append(cases, testCase{
 			kind: "the first connection to the outside", details: w.client.addrs[v6].String(),
@@ -210,6 +213,9 @@ func (w *world) compare(c testCase) (all []verdict) {
 			got = c.run(s, briefly)
 		}
 		if got.failure == silent {
+			got = c.run(s, patience)
+		}
+		if got.hidden && !want.hidden { // by chance, its source port may just have reached the same socket through another published port
 			got = c.run(s, patience)
 		}
 		if want.failure == silent && !sure && w.judge(c, want, got) == "" { // the machine may have been busy
