@@ -10,8 +10,8 @@ import (
 	"github.com/meshd/meshd/overlay/policy"
 )
 
-// route has the facts about a traced path on which its limits depend.
-type route struct {
+// tracedPath has the facts on which the limits of a path depend.
+type tracedPath struct {
 	udp, ipv6 bool
 	// vip, published, ownNode and floating say what the destination is.
 	vip, published, ownNode, floating bool
@@ -20,7 +20,7 @@ type route struct {
 }
 
 // limits returns the rows of the table in docs/like-docker.md that apply to a path. The doctor names the others.
-func (r route) limits() (out []string) {
+func (r tracedPath) limits() (out []string) {
 	for _, l := range []struct {
 		applies bool
 		says    string
@@ -47,7 +47,7 @@ func (r route) limits() (out []string) {
 
 // noteLimits adds the limits of the path to an address.
 func (t *tracer) noteLimits(to netip.Addr) {
-	r := route{udp: t.protocol == policy.UDP, ipv6: to.Is6(), ownNode: slices.Contains(t.held.NodeAddrs, to)}
+	r := tracedPath{udp: t.protocol == policy.UDP, ipv6: to.Is6(), ownNode: slices.Contains(t.held.NodeAddrs, to)}
 	r.published = slices.ContainsFunc(t.trace.Steps, func(s Step) bool { return s.Hop == "port" })
 	r.vip = slices.ContainsFunc(t.held.Services, func(s ipvs.Service) bool { return s.VIP == to && !s.Published() })
 	r.floating = slices.ContainsFunc(t.view.Networks, func(n protocol.Network) bool {

@@ -81,7 +81,7 @@ func (d *facts) complete(stack *translate.Result, name string) error {
 		})
 		return nil
 	}
-	if routes(c) && c.Labels[label.Eth0] == "" && (old.Name == "" || d.deployedContainer(name).Labels[label.Eth0] != "") {
+	if hasNetAdmin(c) && c.Labels[label.Eth0] == "" && (old.Name == "" || d.deployedContainer(name).Labels[label.Eth0] != "") {
 		c.Labels[label.Eth0] = label.Eth0Ingress // a service that was deployed without it keeps the names of its interfaces
 	}
 	if d.restricted && d.claimsName(name) { // it stays a DNS name
@@ -95,8 +95,8 @@ func (d *facts) complete(stack *translate.Result, name string) error {
 	return cmp.Or(err, d.place(stack, name))
 }
 
-// routes reports whether a container may set up its own routes and firewall. Such programs assume that eth0 leads outside.
-func routes(c *swarm.ContainerSpec) bool {
+// hasNetAdmin reports whether a container may set up its own routes and firewall. Such programs assume that eth0 leads outside.
+func hasNetAdmin(c *swarm.ContainerSpec) bool {
 	return slices.ContainsFunc(c.CapabilityAdd, func(name string) bool { return strings.HasSuffix(strings.ToUpper(name), "NET_ADMIN") })
 }
 
