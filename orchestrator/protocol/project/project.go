@@ -150,7 +150,15 @@ func Process(pid string) string {
 	if len(fields) <= startField || fields[0] == "Z" {
 		return ""
 	}
-	return pid + " " + fields[startField] + " " + ThisMachine()
+	return pid + " " + fields[startField] + " " + processSpace()
+}
+
+// IsNearby reports whether a result of Process is from this machine and PID namespace, so that the caller can tell when it has ended.
+func IsNearby(process string) bool { return strings.HasSuffix(process, " "+processSpace()) }
+
+func processSpace() string {
+	namespace, _ := os.Readlink("/proc/self/ns/pid") // nodes have it
+	return ThisMachine() + " " + namespace
 }
 
 // SameSource reports whether two names of volumes, or two paths of this machine, stand for the same data.

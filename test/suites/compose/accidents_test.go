@@ -117,7 +117,7 @@ func testKilledTakeOver(t *testing.T, s, old side) {
 		s.do("sh", "-c", `$0 compose up --take-over >out 2>&1 & until `+condition+`; do sleep 0.1; done; kill -KILL $!`, meshctl())
 	}
 	before := s.started("db")
-	killWhen(`grep -qs ^Stopping out && sleep 1`)
+	killWhen(`docker -H unix://` + s.nodes[0].Engine + ` inspect -f {{.HostConfig.RestartPolicy.Name}} killed-db-1 | grep -qx no`)
 	patiently().True(t, "the container runs again", func() bool { return !slices.Contains([]string{"", before}, s.started("db")) })
 	old.wantRows(t, "one")
 

@@ -95,7 +95,7 @@ func (h *Host) plan(ctx context.Context, m project.Move) (*record, error) {
 	}
 	r.Directories, r.Client = m.Directories, ""
 	ran := slices.ContainsFunc(r.Originals, func(c container.InspectResponse) bool { return c.State.Running })
-	if ran && !r.Finished && isAlive(m.Client) {
+	if ran && !r.Finished && project.IsNearby(m.Client) { // it may have died while it waited for another move
 		r.Client = m.Client
 	}
 	return r, errors.Join(err, h.checkCopies(ctx, m, r))
