@@ -223,7 +223,7 @@ func (w *world) compare(c testCase) (all []verdict) {
 		}
 		v := verdict{ending: w.judge(c, want, got)}
 		if v.ending == "" {
-			v = verdict{"differs", fmt.Sprintf("plain: %+v\n\t%5s: %+v", want, s.name, got)}
+			v = verdict{"differs", fmt.Sprintf("plain: %+v, %s: %+v", want, s.name, got)}
 		}
 		all = append(all, v)
 	}
@@ -251,7 +251,7 @@ func (w *world) note(scene string, c testCase, verdicts []verdict) {
 	defer w.mu.Unlock()
 	for _, v := range verdicts {
 		if w.counts[v.ending]++; v.differs() {
-			w.differences[c.kind] = append(w.differences[c.kind], fmt.Sprintf("%s\n\t%s\n\t%s", scene, c.details, v.difference))
+			w.differences[c.kind] = append(w.differences[c.kind], fmt.Sprintf("%s; %s; %s", v.difference, c.details, scene))
 		}
 	}
 }

@@ -97,7 +97,9 @@ func (d *facts) complete(stack *translate.Result, name string) error {
 
 // hasNetAdmin reports whether a container may set up its own routes and firewall. Such programs assume that eth0 leads outside.
 func hasNetAdmin(c *swarm.ContainerSpec) bool {
-	return slices.ContainsFunc(c.CapabilityAdd, func(name string) bool { return strings.HasSuffix(strings.ToUpper(name), "NET_ADMIN") })
+	return slices.ContainsFunc(c.CapabilityAdd, func(name string) bool {
+		return strings.EqualFold(name, "ALL") || strings.HasSuffix(strings.ToUpper(name), "NET_ADMIN")
+	})
 }
 
 // claimsName reports whether a service gets a container_name that only an admin may claim for "docker exec".
