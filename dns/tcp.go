@@ -20,6 +20,11 @@ func (s *Server) serveTCP(ctx, listening context.Context, addr netip.AddrPort) e
 		return err
 	}
 	defer closeOnDone(listening, l)()
+	return s.answerTCP(ctx, listening, l)
+}
+
+// answerTCP accepts connections until that fails.
+func (s *Server) answerTCP(ctx, listening context.Context, l net.Listener) error {
 	for {
 		conn, err := l.Accept()
 		if err != nil {

@@ -9,7 +9,8 @@
 //  3. The API.
 //  4. The membership, which uses all of the above. Before the node is in a swarm, no port is open for other nodes.
 //
-// They stop in reverse order. Containers, pinned programs and links keep working after the daemon has stopped.
+// They stop in reverse order. The plugin socket closes after the membership, which waits for containers that are starting. Containers,
+// pinned programs and links keep working after the daemon has stopped, and a standby process resolves their names.
 package meshd
 
 import (
@@ -28,7 +29,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
@@ -41,6 +41,7 @@ import (
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/dataplane/meter"
 	"github.com/meshd/meshd/meshd/dataplane/reset"
+	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/meshd/dataplane/wake"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
@@ -53,6 +54,7 @@ import (
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/meshd/observe/connections/survey"
+	"github.com/meshd/meshd/meshd/observe/responses"
 	"github.com/meshd/meshd/meshd/observe/usage"
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/problems/conditions"
@@ -103,6 +105,7 @@ type Daemon struct {
 	calls    *redirect.Redirector
 	observer *observe.Observer
 	recorder *recorder.Recorder
+	answers  *responses.Counter
 	record   *connections.Recorder
 	meter    *meter.Meter
 	api      *api.Server
@@ -139,7 +142,8 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	defer d.close()
+	driver := startPart(ctx, d.driver.Run)
+	defer d.close(driver.stop)
 	hosts, err := cfg.tcp().Listen()
 	if err != nil {
 		return err
@@ -147,7 +151,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer d.policy.Start(ctx)()
 	defer d.record.Start(ctx)()
 	defer d.disk.Start(ctx)()
-	g.Go(func() error { return d.driver.Run(ctx) })
+	g.Go(func() error { return driver.watch(ctx) })
 	g.Go(func() error { return d.overlay.Run(ctx) })
 	g.Go(func() error { return d.balancer.Run(ctx) })
 	g.Go(func() error { return d.edge.Run(ctx) })
@@ -243,6 +247,9 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		Node: d.Node, Dataplane: d.data, Overlay: d.overlay, Runner: engine, Datapath: path, Balancer: d.edge.Why, Gateway: d.gateway.Failure,
 		StateDir: cfg.StateDir, Engine: cfg.Engine, Ports: cfg.ports(), BesideSwarm: cfg.BesideSwarm, PublishOn: cfg.PublishOn, Logger: cfg.Logger,
 	})
+	d.answers = responses.New(responses.Config{
+		Take: d.edge.TakeResponses, Networks: func() []protocol.Network { return d.data.View().Networks }, Logger: cfg.Logger,
+	})
 	d.observer, err = observe.New(observe.Config{
 		Sources: observe.Sources{
 			Overlay: d.overlay, DataPath: path.String(), Keeper: d.balancer, Balancer: d.edge, Resolver: d.resolver,
@@ -255,6 +262,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			Redirects:  d.calls.Redirects,
 			Usage:      d.recorder.Counters,
 			Samples:    d.proxy.Requests,
+			Responses:  d.answers,
 			Enforcer:   d.policy, Lookups: d.resolver.Lookups, Record: d.record,
 		},
 		Version: cfg.Version, Logger: cfg.Logger,
@@ -280,7 +288,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 // openDataplane opens the data plane with the state of an earlier daemon. The resolver comes first, since containers query it all the
 // time. The engine's driver follows as early as possible, since an engine that starts its containers waits for it.
 func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) {
-	if d.resolver, err = dataplane.OpenResolver(cfg.namesFile(), dns.Config{Logger: cfg.Logger}); err != nil {
+	if d.resolver, err = dataplane.OpenResolver(standby.Config{Path: cfg.namesFile(), DriverDir: cfg.driverDir(), Logger: cfg.Logger}); err != nil {
 		return path, err
 	}
 	dockerUser, err := cfg.obeysDockerUser()
@@ -371,9 +379,15 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	}
 	calls.Handle("POST "+demand.NodePath, rpc.Handler(d.meter.Report))
 	calls.Handle("GET "+usage.NodePath, d.recorder)
-	calls.Handle("GET "+usage.NodeRequestsPath, rpc.RawHandler(func(r *http.Request) (any, error) { return d.proxy.Requests(r.Context()) }))
+	calls.Handle("GET "+usage.NodeRequestsPath, rpc.RawHandler(d.serveRequests))
 	calls.HandleFunc("GET "+portcheck.NodePath, portcheck.ServeNode)
 	calls.Handle(nodes.EnginePath+"/", d.api.TaskEngine())
+}
+
+// serveRequests tells a manager of the requests that the proxy and the load balancer have seen.
+func (d *Daemon) serveRequests(r *http.Request) (any, error) {
+	samples, err := d.proxy.Requests(r.Context())
+	return append(samples, d.answers.Samples()...), err
 }
 
 // serveAddresses tells a manager which floating addresses this node holds now.
@@ -404,6 +418,7 @@ func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
 			Intruders: n.Agent.Intruders, ReplacedDirectories: n.Agent.ReplacedDirectories,
 			Largest: d.runner.Largest,
 			View:    d.data.View, Traffic: d.edge.Traffic, Lookups: d.resolver.Forwarded,
+			Responses: d.answers.Attempts, Shortages: d.recorder.Shortages,
 			Checkup: func() []report.Finding { return selftest.Checkup(d.Examiner, n) },
 			Stamp:   func() string { return selftest.Stamp(d.Examiner) },
 		}, n.Agent, n.Client, d.log)
@@ -417,10 +432,11 @@ func (d *Daemon) machineChanged() {
 }
 
 // close stops the node and closes the data plane. The kernel keeps its state.
-func (d *Daemon) close() {
+func (d *Daemon) close(stopDriver func()) {
 	d.held.Close()
 	d.waker.Close()
 	d.Close()
+	stopDriver()
 	d.runner.Kept.Close() // after the agent, which removes containers
 	d.users.Wait()
 	d.viewers.Wait()

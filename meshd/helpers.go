@@ -1,6 +1,7 @@
 package meshd
 
 import (
+	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/pause"
@@ -15,7 +16,7 @@ func Helpers() map[string]func(args []string) error {
 	return map[string]func([]string) error{
 		WireGuardCommand: ServeWireGuard, sockets.KeeperCommand: sockets.Keep, doctor.InsideCommand: doctor.Inside,
 		DockerSocketCommand: ServeDockerSocket, GuardCommand: ServeGuard, HoldCommand: Hold,
-		pause.Command: pause.Serve, multicast.Command: multicast.Serve, vpn.Command: vpn.Hold,
+		pause.Command: pause.Serve, multicast.Command: multicast.Serve, vpn.Command: vpn.Hold, standby.Command: standby.Serve,
 	}
 }
 

@@ -3,6 +3,7 @@ package fdpass
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"syscall"
@@ -45,4 +46,18 @@ func Receive[S any](from *net.UnixConn, size int, open func(*os.File) (S, error)
 		sockets, err = append(sockets, s), errors.Join(err, openErr, f.Close())
 	}
 	return data[:n], sockets, err
+}
+
+// Copy returns a duplicate of a socket for a child process. The socket's own File would make it blocking for all processes that have it.
+func Copy(socket syscall.Conn) (*os.File, error) {
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	var fd int
+	failed := raw.Control(func(of uintptr) { fd, err = unix.FcntlInt(of, unix.F_DUPFD_CLOEXEC, 0) })
+	if err = errors.Join(failed, err); err != nil {
+		return nil, fmt.Errorf("copy a socket: %w", err)
+	}
+	return os.NewFile(uintptr(fd), "socket"), nil
 }

@@ -43,6 +43,7 @@ const (
 	balanceMapPublished           = "published"
 	balanceMapQueue               = "queue"
 	balanceMapRefusals            = "refusals"
+	balanceMapResponses           = "responses"
 	balanceMapScratch             = "scratch"
 	balanceMapServices            = "services"
 	balanceMapSlots               = "slots"
@@ -142,6 +143,7 @@ type balanceMapSpecs struct {
 	Published      *ebpf.MapSpec `ebpf:"published"`
 	Queue          *ebpf.MapSpec `ebpf:"queue"`
 	Refusals       *ebpf.MapSpec `ebpf:"refusals"`
+	Responses      *ebpf.MapSpec `ebpf:"responses"`
 	Scratch        *ebpf.MapSpec `ebpf:"scratch"`
 	Services       *ebpf.MapSpec `ebpf:"services"`
 	Slots          *ebpf.MapSpec `ebpf:"slots"`
@@ -211,6 +213,7 @@ type balanceMaps struct {
 	Published      *ebpf.Map `ebpf:"published"`
 	Queue          *ebpf.Map `ebpf:"queue"`
 	Refusals       *ebpf.Map `ebpf:"refusals"`
+	Responses      *ebpf.Map `ebpf:"responses"`
 	Scratch        *ebpf.Map `ebpf:"scratch"`
 	Services       *ebpf.Map `ebpf:"services"`
 	Slots          *ebpf.Map `ebpf:"slots"`
@@ -253,6 +256,7 @@ func (m *balanceMaps) Close() error {
 		m.Published,
 		m.Queue,
 		m.Refusals,
+		m.Responses,
 		m.Scratch,
 		m.Services,
 		m.Slots,

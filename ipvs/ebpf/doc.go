@@ -18,6 +18,7 @@
 //	groups      service -> the group of published ports with which it shares affinities
 //	uses        numbers of connections by client and backend, for Uses
 //	counters    connections, bytes and failures of each backend, per CPU
+//	responses   status lines of HTTP/1 by service and client, for Responses
 //	health      consecutive failures of each backend
 //	suspects    failing backends, for Suspects
 //	workers     the last backend that succeeded where another one fails

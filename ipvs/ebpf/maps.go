@@ -24,16 +24,19 @@ func all[K comparable, V any](m *ebpf.Map, err *error) iter.Seq2[K, V] {
 // allOn is like all for maps with a value per CPU. It yields the values one by one, with the same key.
 func allOn[K comparable, V any](m *ebpf.Map, cpus int, err *error) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
-		*err = errors.Join(*err, inBatches(m, cpus, yield))
+		*err = errors.Join(*err, inBatches(m, m.BatchLookup, cpus, yield))
 	}
 }
 
+// batchReader is a method of a map that reads a batch.
+type batchReader func(cursor *ebpf.MapBatchCursor, keys, values any, opts *ebpf.BatchOptions) (int, error)
+
 // inBatches reads a map in batches until yield returns false.
-func inBatches[K comparable, V any](m *ebpf.Map, cpus int, yield func(K, V) bool) error {
+func inBatches[K comparable, V any](m *ebpf.Map, read batchReader, cpus int, yield func(K, V) bool) error {
 	var cursor ebpf.MapBatchCursor
 	keys, values := make([]K, firstBatch), make([]V, firstBatch*cpus)
 	for {
-		n, err := m.BatchLookup(&cursor, keys, values, nil)
+		n, err := read(&cursor, keys, values, nil)
 		for i := range n * cpus {
 			if !yield(keys[i/cpus], values[i]) {
 				return nil

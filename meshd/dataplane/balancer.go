@@ -135,6 +135,14 @@ func (b *Balancer) Traffic() ([]*ebpf.Traffic, error) {
 	return nil, nil
 }
 
+// TakeResponses is that of ebpf.Balancer. Other balancers count nothing.
+func (b *Balancer) TakeResponses() ([]ebpf.Responses, error) {
+	if e, ok := b.edgeBalancer.(*ebpf.Balancer); ok {
+		return e.TakeResponses()
+	}
+	return nil, nil
+}
+
 // OnHold passes connections that wait for a backend to hold. It reports whether all can wait: nftables and IPVS refuse them.
 func (b *Balancer) OnHold(hold func(ebpf.SYN)) bool {
 	e, ok := b.edgeBalancer.(*ebpf.Balancer)

@@ -46,7 +46,7 @@ func (l *Liveness) Learn(v agent.View) {
 	var members []gossip.Member
 	for _, n := range v.Nodes {
 		members = append(members, gossip.Member{
-			ID: n.ID, Addr: netip.AddrPortFrom(n.DataAddr, l.cfg.Addr.Port()), GivenUp: n.Down, Leaving: n.Stopping,
+			ID: n.ID, Addr: netip.AddrPortFrom(n.DataAddr, l.cfg.Addr.Port()), GivenUp: n.Down, Serves: n.Responds, Leaving: n.Stopping,
 		})
 	}
 	l.gossip.SetSeeds(members)

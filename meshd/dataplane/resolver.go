@@ -9,60 +9,65 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/dns/ebpf"
-	"github.com/meshd/meshd/internal/durable"
+	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy/lookups"
 )
 
-// Resolver answers DNS queries of containers. It keeps the interruption short when the daemon restarts: it starts first and ends last, and
-// Close saves its tables to a file, from which the next daemon answers until it gets a view.
+// Resolver answers DNS queries of containers. It starts first and ends last. It keeps its tables in a file, from which a standby answers
+// after the daemon's end, and the next daemon until it gets a view.
 //
-// | goroutine | owns            | ends with |
-// |-----------|-----------------|-----------|
-// | Run       | see package dns | Close     |
+// | goroutine | owns                | ends with |
+// |-----------|---------------------|-----------|
+// | Run       | see package dns     | Close     |
+// | keeper    | see package standby | Close     |
 type Resolver struct {
 	*dns.Server
 	// Lookups is the server's gate.
 	Lookups *lookups.Table
-	path    string
-	state   dns.State // written by the data plane, and read by Close after the data plane has ended
-	told    bool
-	end     context.CancelFunc
-	ended   chan struct{}
+	keeper  *standby.Keeper
+	// stop ends the keeper, and then the server.
+	stop [2]func()
 }
 
-// OpenResolver starts a resolver with the tables that an earlier daemon saved at path, if there are any.
-func OpenResolver(path string, cfg dns.Config) (*Resolver, error) {
-	ctx, end := context.WithCancel(context.Background())
-	r := &Resolver{path: path, end: end, ended: make(chan struct{})}
+// OpenResolver starts a resolver with the tables that an earlier daemon saved, if there are any. The program must serve standby.Command.
+func OpenResolver(cfg standby.Config) (*Resolver, error) {
+	r := &Resolver{}
 	table, complete := lookups.Open(lookups.Config{
-		Dir: filepath.Join(filepath.Dir(path), "lookups"), Logger: cfg.Logger,
+		Dir: filepath.Join(filepath.Dir(cfg.Path), "lookups"), Logger: cfg.Logger,
 		Search: func() []string { return dns.SystemSearch(machine.ResolvConf) },
 		Inside: func(client netip.Addr, name string) bool { return r.Lookup(client, name).Known },
 	})
-	cfg.Gate = table
-	r.Server, r.Lookups = dns.New(cfg), table
-	if !complete {
-		_ = os.Remove(path) // without their rules, the clients could resolve every name
-	}
-	data, err := os.ReadFile(path)
+	r.Server, r.Lookups = dns.New(dns.Config{Logger: cfg.Logger, Gate: table}), table
+	data, err := os.ReadFile(cfg.Path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		end()
 		return nil, fmt.Errorf("read saved names: %w", err)
 	}
-	if json.Unmarshal(data, &r.state) != nil {
-		r.state = dns.State{} // there is no file, or it is from another version
+	var saved dns.State
+	if !complete || json.Unmarshal(data, &saved) != nil { // without their rules, the clients could resolve every name
+		saved = dns.State{}
 	}
-	r.Server.Set(r.state)
-	go func() {
-		defer close(r.ended)
-		_ = r.Run(ctx) // its error is nil
-	}()
+	r.Server.Set(saved)
+	cfg.Server = r.Server
+	r.keeper = standby.New(cfg, r.names(saved))
+	r.stop = [2]func(){start(r.keeper.Run), start(func(ctx context.Context) { _ = r.Run(ctx) })} // its error is nil
 	return r, nil
+}
+
+func start(run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { run(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 // AnswerInKernel has the kernel answer queries that containers repeat, until this process ends. It does nothing if
@@ -82,31 +87,28 @@ func (r *Resolver) AnswerInKernel(o *overlay.Overlay, path Datapath) error {
 	return nil
 }
 
-// Set replaces the tables, and removes the file of an earlier daemon.
+// Set replaces the tables.
 func (r *Resolver) Set(s dns.State) {
-	r.state = s
 	r.Server.Set(s)
-	if !r.told {
-		r.told = true
-		_ = os.Remove(r.path) // the file may not exist
-	}
+	r.keeper.Set(r.names(s))
 }
 
-// Close saves the tables for the next daemon and stops the resolver.
+func (r *Resolver) names(s dns.State) standby.Names {
+	names := standby.Names{State: s}
+	for client := range s.Clients {
+		if _, limited := r.Lookups.Allows(client, ""); limited {
+			names.Limited = append(names.Limited, client)
+		}
+	}
+	slices.SortFunc(names.Limited, netip.Addr.Compare)
+	return names
+}
+
+// Close stops the resolver, and lets the standby take over.
 func (r *Resolver) Close() error {
-	defer func() {
-		r.end()
-		<-r.ended
-	}()
-	if err := r.Lookups.Save(); err != nil {
-		return err
+	err := r.Lookups.Save()
+	for _, stop := range r.stop {
+		stop()
 	}
-	data, err := json.Marshal(r.state)
-	if err == nil {
-		err = durable.Replace(r.path, data, 0o600)
-	}
-	if err != nil {
-		return fmt.Errorf("save names for the next daemon: %w", err)
-	}
-	return nil
+	return err
 }

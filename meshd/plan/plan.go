@@ -109,6 +109,8 @@ type nodeState struct {
 	Hostname string
 	DataAddr netip.Addr
 	Down     bool
+	// responds is true if the node is down, but its tasks run on.
+	responds bool
 	// away is true if the node is unreachable, whatever the managers report.
 	away bool
 	// doubted is true if the node is in Input.Doubted.
@@ -118,7 +120,12 @@ type nodeState struct {
 }
 
 // unavailable reports whether tasks on the node cannot serve.
-func (n node) unavailable() bool { return n.Down || n.away }
+func (n node) unavailable() bool { return n.Down && !n.responds || n.away }
+
+// lost reports whether an endpoint on the node loses even its open connections.
+func (n node) lost(e protocol.Endpoint) bool {
+	return n.Down && (!n.responds || e.State != protocol.EndpointServing)
+}
 
 // nodesOf returns the nodes by ID. A node never considers itself dead.
 func nodesOf(in Input) map[string]node {
@@ -130,7 +137,7 @@ func nodesOf(in Input) map[string]node {
 	for _, n := range in.Nodes {
 		nodes[n.ID] = node{Labels: n.Labels, nodeState: nodeState{
 			Hostname: n.Hostname, DataAddr: n.DataAddr, Down: n.Down, away: in.Dead[n.ID] && n.ID != in.Self, doubted: in.Doubted[n.ID],
-			replaced: n.Down && n.DataAddr.IsValid() && holders[underlay(n)] > 1,
+			replaced: n.Down && n.DataAddr.IsValid() && holders[underlay(n)] > 1, responds: n.Responds && holders[underlay(n)] == 1,
 		}}
 	}
 	return nodes
@@ -172,8 +179,8 @@ func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) ov
 	s := overlay.State{ID: in.Self, Local: in.SelfAddr, VXLANPort: in.DataPathPort, WireGuardPort: in.WireGuardPort, ResolverPort: ResolverPort, KeyEpoch: in.KeyEpoch}
 	for _, n := range in.Nodes {
 		if n.ID != in.Self && n.DataAddr.IsValid() && !nodes[n.ID].replaced {
-			silent := nodes[n.ID].away || nodes[n.ID].doubted
-			s.Peers = append(s.Peers, overlay.Peer{ID: n.ID, Addr: n.DataAddr, Transport: transport(n), Keys: keys(n), Down: n.Down, Silent: silent})
+			down, silent := n.Down && !n.Responds, nodes[n.ID].away || nodes[n.ID].doubted
+			s.Peers = append(s.Peers, overlay.Peer{ID: n.ID, Addr: n.DataAddr, Transport: transport(n), Keys: keys(n), Down: down, Silent: silent})
 		}
 	}
 	for _, a := range in.Tasks {
@@ -320,7 +327,7 @@ func backendsByService(n protocol.Network, nodes map[string]node, self string) m
 	out := map[string][]ipvs.Backend{}
 	for _, e := range n.Endpoints {
 		on := nodes[e.NodeID]
-		if e.State == protocol.EndpointStarting || on.Down || primaries.excludes(e) {
+		if e.State == protocol.EndpointStarting || on.lost(e) || primaries.excludes(e) {
 			continue
 		}
 		w, away := byService[e.ServiceID].on(on), isAway(e)

@@ -66,7 +66,7 @@ func servedByHost(in local, n protocol.Network, nodes map[string]node) []served 
 	for _, e := range n.Endpoints {
 		i, ok := at[e.ServiceID]
 		on, addr := nodes[e.NodeID], ipv4(e.Addrs)
-		if !ok || !addr.IsValid() || e.State == protocol.EndpointStarting || on.Down || !services[e.ServiceID].LeadsTo(e.TaskID) {
+		if !ok || !addr.IsValid() || e.State == protocol.EndpointStarting || on.lost(e) || !services[e.ServiceID].LeadsTo(e.TaskID) {
 			continue
 		}
 		s := services[e.ServiceID]

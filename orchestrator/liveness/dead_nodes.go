@@ -31,6 +31,7 @@ type heartbeatState struct {
 	leaderLoss   leaderLoss
 	// overdue is set if the last check found an overdue node; see leaseCheck.overdue.
 	overdue bool
+	hosts   responses
 }
 
 // Run checks the leases of all nodes if this manager leads, and otherwise relays
@@ -87,11 +88,13 @@ func (m *Monitor) checkLeases(ctx context.Context, state *heartbeatState, leader
 	// be this manager's fault.
 	if !state.leading || now.Sub(state.lastTick) > m.cfg.Lease/2 {
 		m.ledger.startGrace(m.nodeIDs(), now)
+		state.hosts = nil
 	}
 	state.leading, state.lastTick, state.leaderLoss, state.leaderLedger = true, now, leaderLoss{}, ""
 	m.reachesLeader.Store(true)
 
-	check := leaseCheck{now: now, lease: m.downAfter(), lastHeartbeat: m.ledger.lastHeartbeat, leader: leader, addr: addr, hostReachable: m.reachableHosts(ctx, now)}
+	state.hosts = m.reachableHosts(ctx, now, state.hosts)
+	check := leaseCheck{now: now, lease: m.downAfter(), lastHeartbeat: m.ledger.lastHeartbeat, leader: leader, addr: addr, hosts: state.hosts}
 	if m.cfg.Members != nil {
 		check.members = m.cfg.Members()
 	}
@@ -136,21 +139,24 @@ type leaseCheck struct {
 	// members has the control addresses of all managers by node ID. It is empty if they are not
 	// known.
 	members map[string]string
-	// hostReachable lists nodes without heartbeats whose host still responds.
-	hostReachable map[string]bool
+	// hosts lists nodes without heartbeats whose host still responds.
+	hosts responses
 }
 
 // update returns the node with its new state, or nil if nothing changed.
 func (c leaseCheck) update(n *store.Node) *store.Node {
 	status := c.status(n)
 	manager := c.manager(n, status.State)
-	if status == n.Status && sameManager(manager, n.ManagerStatus) {
+	responds := status.State == swarm.NodeStateDown && c.responds(n)
+	if status == n.Status && sameManager(manager, n.ManagerStatus) && responds == n.Responds {
 		return nil
 	}
 	next := *n
-	next.Status, next.ManagerStatus = status, manager
+	next.Status, next.ManagerStatus, next.Responds = status, manager, responds
 	return &next
 }
+
+func (c leaseCheck) responds(n *store.Node) bool { return !c.hosts[n.ID].IsZero() && !n.Stopping }
 
 // overdue reports whether a node is not down, and half of its lease has passed.
 func (c leaseCheck) overdue(n *store.Node) bool {
@@ -161,6 +167,10 @@ func (c leaseCheck) overdue(n *store.Node) bool {
 func (c leaseCheck) status(n *store.Node) swarm.NodeStatus {
 	next := n.Status
 	beat, since := c.lastHeartbeat(n.ID, c.now)
+	grace := time.Duration(0)
+	if c.responds(n) {
+		grace = DaemonGrace
+	}
 	switch {
 	case n.Stopping && n.Status.State == swarm.NodeStateDown:
 		// It stays down until it opens a new session.
@@ -170,7 +180,7 @@ func (c leaseCheck) status(n *store.Node) swarm.NodeStatus {
 		if n.Status.State != swarm.NodeStateReady {
 			next.State, next.Message = swarm.NodeStateReady, ""
 		}
-	case n.Status.State != swarm.NodeStateDown && c.now.Sub(since) > c.lease && !c.hostReachable[n.ID]:
+	case n.Status.State != swarm.NodeStateDown && c.now.Sub(since) > c.lease+grace:
 		next.State, next.Message = swarm.NodeStateDown, "heartbeat failure"
 		if n.Stopping {
 			next.Message = stoppedMessage

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -39,33 +40,52 @@ func HostProbe(port uint16) func(context.Context, netip.Addr) bool {
 	}
 }
 
-// reachableHosts returns the nodes whose lease has expired but whose host responds.
-func (m *Monitor) reachableHosts(ctx context.Context, now time.Time) map[string]bool {
+// responses holds, for the nodes whose leases have expired, when their hosts last responded.
+type responses map[string]time.Time
+
+// reachableHosts returns the nodes whose lease has expired but whose host responds. A host that has responded may miss probes for as long
+// as a lease lasts. One that has failed is not asked again, because its machine may have restarted without its tasks.
+func (m *Monitor) reachableHosts(ctx context.Context, now time.Time, before responses) responses {
 	if m.cfg.HostResponds == nil {
 		return nil
 	}
-	silent := map[string]netip.Addr{}
-	m.cfg.Store.View(func(v *store.View) {
-		for _, n := range v.Nodes() {
-			_, since := m.ledger.lastHeartbeat(n.ID, now)
-			silence := now.Sub(since)
-			if n.Status.State == swarm.NodeStateReady && n.DataAddr.IsValid() && silence > m.downAfter() && silence <= m.downAfter()+DaemonGrace {
-				silent[n.ID] = n.DataAddr
-			}
-		}
-	})
 	var mu sync.Mutex
 	var probes sync.WaitGroup
-	out := map[string]bool{}
-	for id, addr := range silent {
+	out := responses{}
+	for _, n := range m.silentNodes(now) {
+		last, known := before[n.ID]
+		if !known && n.Responds { // an earlier leader has seen that
+			last = now
+		}
 		probes.Go(func() {
-			if m.cfg.HostResponds(ctx, addr) {
-				mu.Lock()
-				out[id] = true
-				mu.Unlock()
+			if m.cfg.HostResponds(ctx, n.DataAddr) {
+				last = now
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if now.Sub(last) <= m.downAfter() {
+				out[n.ID] = last
 			}
 		})
 	}
 	probes.Wait()
 	return out
+}
+
+// silentNodes returns the nodes whose hosts are to be probed. The address of a node that is down may have gone to another machine.
+func (m *Monitor) silentNodes(now time.Time) (silent []*store.Node) {
+	m.cfg.Store.View(func(v *store.View) {
+		all := v.Nodes()
+		for _, n := range all {
+			_, since := m.ledger.lastHeartbeat(n.ID, now)
+			sharesAddr := func(o *store.Node) bool {
+				return o.ID != n.ID && o.DataAddr == n.DataAddr && o.Status.State != swarm.NodeStateDown
+			}
+			expired := n.Status.State == swarm.NodeStateReady && n.DataAddr.IsValid() && now.Sub(since) > m.downAfter()
+			if expired || n.LacksOnlyDaemon() && !slices.ContainsFunc(all, sharesAddr) {
+				silent = append(silent, n)
+			}
+		}
+	})
+	return silent
 }

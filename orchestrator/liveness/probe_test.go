@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,8 +26,9 @@ func TestDaemonGrace(t *testing.T) {
 				tx.Update(&n)
 			}
 		})
+		var silent atomic.Bool
 		m := w.start(Config{
-			HostResponds: func(_ context.Context, addr netip.Addr) bool { return addr == alive },
+			HostResponds: func(_ context.Context, addr netip.Addr) bool { return addr == alive && !silent.Load() },
 		})
 		beatFor := func(span time.Duration) {
 			for end := time.Now().Add(span); time.Now().Before(end); {
@@ -50,6 +52,20 @@ func TestDaemonGrace(t *testing.T) {
 		states(swarm.NodeStateReady, swarm.NodeStateDown)
 		beatFor(5 * time.Second)
 		states(swarm.NodeStateDown, swarm.NodeStateDown)
+		for _, step := range []struct {
+			silent bool
+			lasts  time.Duration
+			want   bool
+		}{
+			{false, time.Minute, true}, {true, time.Second, true}, {false, 5 * time.Second, true},
+			{true, 6 * time.Second, false}, {false, time.Minute, false},
+		} {
+			silent.Store(step.silent)
+			beatFor(step.lasts)
+			if n2, n3 := w.node("n2").LacksOnlyDaemon(), w.node("n3").LacksOnlyDaemon(); n2 != step.want || n3 {
+				t.Errorf("after %+v, n2 has %v and n3 %v", step, n2, n3)
+			}
+		}
 	})
 }
 

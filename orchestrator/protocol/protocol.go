@@ -164,6 +164,8 @@ type Node struct {
 	Stopping bool `json:",omitempty"`
 	// Down says that the managers have marked the node as down.
 	Down bool `json:",omitempty"`
+	// Responds says that the node is down, but its machine still runs its tasks.
+	Responds bool `json:",omitempty"`
 }
 
 // Tasks changes the set of tasks assigned to a node.

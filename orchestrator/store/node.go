@@ -31,6 +31,8 @@ type Node struct {
 	// Stopping is set while the node's machine is shutting down, and until the node opens a
 	// session after its next start. No tasks run on the node in the meantime.
 	Stopping bool `json:",omitempty"`
+	// Responds is set on a node that is down if its kernel has responded ever since. Then only its meshd is away, and its tasks run on.
+	Responds bool `json:",omitempty"`
 	// Entry is set while the node holds a floating address that another node could take. A drain leaves its tasks alone until the address
 	// has moved, because clients may reach only those.
 	Entry bool `json:",omitempty"`
@@ -42,6 +44,11 @@ func (o *Node) Why() reasons.Node {
 		return o.Reason.Reason
 	}
 	return reasons.NodeFromText(o.Status)
+}
+
+// LacksOnlyDaemon reports whether the node is down, but its machine still runs its tasks. o may be nil.
+func (o *Node) LacksOnlyDaemon() bool {
+	return o != nil && o.Responds && o.Status.State == swarm.NodeStateDown && o.Why() != reasons.Left
 }
 
 // Explain replaces the message in the status of the node.

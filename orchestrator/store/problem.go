@@ -151,6 +151,15 @@ const (
 	CertificateMissing ConditionType = "certificate_missing" // orders for the host Name of Service fail
 )
 
+// These types are about a task of Service. The first two are problems, and all explain why its clients fail.
+const (
+	ProcessKilled ConditionType = "process_killed" // the kernel has killed a process for memory, while the task went on; Total is its limit
+	MountFull     ConditionType = "mount_full"     // the disk of the directory Name in the container
+	CPUThrottled  ConditionType = "cpu_throttled"
+	ProcessLimit  ConditionType = "process_limit" // it could not start a process or a thread
+	FileLimit     ConditionType = "file_limit"    // a process has its Total of file descriptors
+)
+
 // These types explain DiskLow and DiskFilling, and are no problems of their own. They say what is largest on the disk, with Total bytes.
 const (
 	LargestLog       ConditionType = "largest_log"       // that of the container Name of Service; Error has its directory

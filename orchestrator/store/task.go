@@ -40,6 +40,7 @@ type Task struct {
 
 	MovesTo    string    `json:",omitempty"` // an emptier node that has room for the task
 	Stranded   bool      `json:",omitempty"` // its node went down after it had started
+	Reachable  bool      `json:",omitempty"` // it is stranded, but keeps its traffic: see Node.Responds
 	Returned   time.Time `json:",omitzero"`  // when the leader noticed that this node is back
 	Standby    bool      `json:",omitempty"` // it only tests whether a successor could run
 	PreparedOn string    `json:",omitempty"` // the node of the standby that came before it

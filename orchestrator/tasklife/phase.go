@@ -45,7 +45,7 @@ const (
 
 	// Active is in none of the other phases.
 	Active Phase = 0
-	// Stranded gets no connections because its node was lost, but may continue.
+	// Stranded is on a node that was lost, but may continue. It gets connections only if it KeepsTraffic.
 	Stranded = Unreachable | Returning
 )
 

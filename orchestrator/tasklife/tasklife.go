@@ -66,6 +66,9 @@ func Wanted(t *store.Task) bool {
 	return !Before(swarm.TaskStateRunning, t.DesiredState)
 }
 
+// KeepsTraffic reports whether a stranded task still gets new connections.
+func KeepsTraffic(t *store.Task) bool { return t.Reachable && In(t, Stranded) }
+
 // Desired returns the desired state that users see. As in Swarm, it is shutdown on a node that is down, because programs such as Traefik
 // send requests to all tasks that run and should run.
 func Desired(t *store.Task) swarm.TaskState {

@@ -243,6 +243,7 @@ func (d *Driver) join(r endpointRequest) (any, error) {
 	if a.Mesh {
 		a.Sandbox = r.SandboxKey
 		d.store.note(a)
+		d.waiting.Go(func() { _ = d.store.change(func(*saved) {}) }) // for OpenDialer; the engine need not wait
 		if err := d.redirectQueries(a); err != nil {
 			return nil, err
 		}

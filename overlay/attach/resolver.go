@@ -165,6 +165,21 @@ func (d *Driver) restoreQueries(e endpoint) error {
 	return errors.Join(nft.RestoreQueries(ns), calls.Restore(ns))
 }
 
+// Dialer connects from the network namespaces of containers.
+type Dialer interface {
+	DialEngineResolver(ctx context.Context, container netip.Addr, network string) (net.Conn, error)
+	DialFrom(ctx context.Context, container netip.Addr, network string, server netip.AddrPort) (net.Conn, error)
+}
+
+// OpenDialer returns a Dialer for the containers of a driver that has ended. dir is its Config.Dir.
+func OpenDialer(dir string) (Dialer, error) {
+	s, err := openStore(dir)
+	if err != nil {
+		return nil, err
+	}
+	return &Driver{store: s}, nil
+}
+
 // DialEngineResolver connects to the engine's DNS server in the container that has an address on the mesh network. network is "udp" or "tcp".
 func (d *Driver) DialEngineResolver(ctx context.Context, container netip.Addr, network string) (net.Conn, error) {
 	from := netip.AddrPortFrom(nft.EngineResolver, 0) // not redirected
@@ -200,7 +215,7 @@ func (d *Driver) dial(ctx context.Context, container netip.Addr, dialer net.Dial
 
 // namespace opens the network namespace of an endpoint's container, or returns errNoNamespace.
 func (d *Driver) namespace(e endpoint) (*os.File, error) {
-	if e.Sandbox == "" {
+	if e.Sandbox == "" && d.cfg.Overlay != nil {
 		ns, err := d.cfg.Overlay.Namespace(e.VNI, e.Addrs[0].Addr())
 		if ns == nil && err == nil {
 			err = errNoNamespace

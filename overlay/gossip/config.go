@@ -32,6 +32,8 @@ type Member struct {
 	Addr netip.AddrPort
 	// GivenUp is set if the managers already consider the node down.
 	GivenUp bool
+	// Serves is set if the machine of such a node still gets traffic.
+	Serves bool
 	// Leaving is set if the managers know that the node is shutting down, so that it is expected to stop responding.
 	Leaving bool
 }

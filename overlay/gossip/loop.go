@@ -125,7 +125,7 @@ func (g *Gossip) startChecks(ctx context.Context, s *view, members []Member, che
 			}
 		}
 		d, ok := s.suspects[m.ID]
-		if !ok || d.checking || s.leavers[m.ID].left() || m.GivenUp && d.silent && !d.alive {
+		if !ok || d.checking || s.leavers[m.ID].left() || m.GivenUp && !m.Serves && d.silent && !d.alive {
 			continue
 		}
 		if wait := d.due.Sub(now); wait > 0 {

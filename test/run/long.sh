@@ -51,7 +51,7 @@ step_simulations() {
 # databases through 200 faults, transfers through power cuts, and 60 mistakes of an operator
 step_drills() {
 	test/tools/setup.sh disks
-	tests ./test/suites/apps -v -skip 'Blackout|Machines|Troubles|Results|Primary' -apps.faults=200 -apps.every-cut -apps.steps=60
+	tests ./test/suites/apps -v -skip 'Absence|Blackout|Machines|Troubles|Results|Primary' -apps.faults=200 -apps.every-cut -apps.steps=60
 }
 # the name of a database follows its primary through 50 faults of PostgreSQL and 10 of Redis
 step_primary() {
@@ -62,6 +62,8 @@ step_primary() {
 step_machines() { tests ./test/suites/apps -v -parallel 2 -run Machines; }
 # problems tell of 60 random troubles, and all agree on the results of random deploys
 step_troubles() { tests ./test/suites/apps -v -parallel 7 -run 'Troubles|Results'; }
+# no call fails while meshd is away, for 50 seeds and up to ten minutes
+step_absence() { tests ./test/suites/apps -v -parallel 4 -run Absence; }
 # a whole cluster loses power, and its disks lose what was not synced
 step_blackout() {
 	test/tools/setup.sh disks

@@ -7,6 +7,7 @@
 #include "outliers.h"
 #include "outwards.h"
 #include "related.h"
+#include "status.h"
 
 /* The overlay's; see hook.h. */
 struct {
@@ -180,6 +181,8 @@ static __always_inline int answered(struct __sk_buff *skb, struct scratch *s, __
 		*verdict = TC_ACT_SHOT;
 		return 1;
 	}
+	if (may_have_status(&s->p, f))
+		count_status(skb, f);
 	answers_on(s, f);
 	touch(s, f, BACKEND);
 	if (rewrite(skb, &s->p, f))

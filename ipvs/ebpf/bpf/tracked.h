@@ -15,7 +15,7 @@
 #define FLOW_LATE 64          /* the SYN was repeated before the backend answered */
 #define FLOW_RESET 128        /* RST was seen: there is no TIME-WAIT */
 #define FLOW_RETURN 256       /* direct server return: answers need not pass the entry node */
-/* 4096: earlier versions set it in entries of other nodes' connections */
+#define FLOW_HTTP 4096 /* the backend speaks HTTP/1: status.h. Earlier versions set it in entries without a service */
 #define FLOW_SHARED 8192 /* the address that the client called moves, so its packets may enter at any node: ../move.go */
 #define FLOW_HELD 16384 /* user space repeats the SYN until the backend accepts: hold.h */
 #define FLOW_WATCHED 32768 /* the backend's SYN|ACK has passed this node, and so will its FIN, even with FLOW_RETURN: see to_return */

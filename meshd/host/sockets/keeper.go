@@ -89,7 +89,7 @@ func start(path string, l *net.UnixListener) error {
 	defer control.Close()
 	cmd := proc.Self(os.Args[0], KeeperCommand, path)
 	for _, l := range []*net.UnixListener{l, control} {
-		f, err := copyOf(l)
+		f, err := fdpass.Copy(l)
 		if err != nil {
 			return err
 		}
@@ -229,20 +229,6 @@ func (t deadlineListener) Accept() (net.Conn, error) {
 
 // Close implements net.Listener.
 func (deadlineListener) Close() error { return nil }
-
-// copyOf returns a duplicate of a socket's file descriptor. l.File would make the socket blocking for all processes that have it.
-func copyOf(l *net.UnixListener) (*os.File, error) {
-	raw, err := l.SyscallConn()
-	if err != nil {
-		return nil, err
-	}
-	var fd int
-	cerr := raw.Control(func(of uintptr) { fd, err = unix.FcntlInt(of, unix.F_DUPFD_CLOEXEC, 0) })
-	if err = errors.Join(cerr, err); err != nil {
-		return nil, fmt.Errorf("copy a socket: %w", err)
-	}
-	return os.NewFile(uintptr(fd), l.Addr().String()), nil
-}
 
 // removeSame removes path if it still refers to the file own.
 func removeSame(path string, own os.FileInfo) error {

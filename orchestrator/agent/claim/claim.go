@@ -21,6 +21,9 @@ const (
 	// A primary yields to another claimant if so many checks in a row have had no result, for so long. It fails after maxDoubt, which is
 	// longer than the pause for a backup.
 	maxMisses, maxSilence, maxDoubt = 3, 10 * time.Second, 90 * time.Second
+	// A primary whose check fails yields to another claimant at once. Otherwise it keeps its clients until so many checks in a row have
+	// failed, for so long.
+	maxFailures, maxFailing = 3, 10 * time.Second
 	// textPause limits the writes to the cluster's log for a replica that fails in changing ways.
 	textPause = 30 * time.Second
 )
@@ -46,14 +49,18 @@ type Task struct {
 // Watch checks a task until ctx or the checks end. An engine that restarts says nothing about the task, which runs on.
 func Watch(ctx context.Context, checker Checker, t Task) {
 	misses, answered, changed := 0, time.Now(), time.Time{}
+	failures, passed := 0, time.Now()
 	for value := t.Check(); value != ""; value = t.Check() {
 		failure, pause, err := t.try(ctx, checker, value)
 		next := protocol.Claim{Passes: failure == "", Failure: failure, Check: primary.Sum(value)}
 		switch misses++; {
 		case ctx.Err() != nil:
 			return
+		case err == nil && failure == "":
+			misses, failures, answered, passed = 0, 0, time.Now(), time.Now()
 		case err == nil:
-			misses, answered = 0, time.Now()
+			misses, failures, answered = 0, failures+1, time.Now()
+			next.Passes = t.Last.Passes && next.Check == t.Last.Check && (failures < maxFailures || time.Since(passed) < maxFailing)
 		case misses >= maxMisses && time.Since(answered) >= maxSilence:
 			next.Passes, next.Failure = t.Last.Passes && (errdefs.IsUnavailable(err) || time.Since(answered) < maxDoubt), "no response"
 		default:

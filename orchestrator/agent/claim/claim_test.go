@@ -34,13 +34,14 @@ func (s *script) CheckPrimary(ctx context.Context, _ string, _ int, _ primary.Ch
 
 func TestOnlyClearResultsCount(t *testing.T) {
 	for checks, want := range map[string]string{
-		"pfp": "pfp", "phphhp": "p", "phhh": "p?", "fhhh": "f", "pbbbbp": "p",
+		"pfp": "p?p", "pfffpfffp": "p?p?p", "p" + strings.Repeat("f", 12) + "p": "p?fp", "fp": "fp",
+		"phphhp": "p", "phhh": "p?", "fhhh": "f", "pbbbbp": "p",
 		"p" + strings.Repeat("b", 100): "p?f", "p" + strings.Repeat("e", 100) + "p": "p?p",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, got := &script{checks}, ""
 			Watch(t.Context(), s, Task{
-				Check: func() string { return s.left },
+				Check: func() string { return strings.Repeat("check", min(len(s.left), 1)) },
 				Report: func(c protocol.Claim) {
 					letter := map[[2]bool]string{{true, false}: "p", {true, true}: "?", {false, true}: "f"}[[2]bool{c.Passes, c.Failure != ""}]
 					got = strings.TrimSuffix(got, letter) + letter

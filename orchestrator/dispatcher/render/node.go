@@ -20,7 +20,7 @@ func Node(n *store.Node) protocol.Node {
 		Role: n.Spec.Role,
 		Keys: encryptionKeys(n),
 		ID:   n.ID, Hostname: name, DataAddr: n.DataAddr, Source: n.Source, Direct: n.Direct, Labels: n.Spec.Labels,
-		Stopping: n.Stopping, Down: n.Status.State == swarm.NodeStateDown,
+		Stopping: n.Stopping, Down: n.Status.State == swarm.NodeStateDown, Responds: n.LacksOnlyDaemon(),
 	}
 }
 

@@ -27,7 +27,7 @@ func EndpointState(t *store.Task) protocol.EndpointState {
 	}
 	running := tasklife.Serves(t) && !t.Hook() // a hook never gets connections
 	switch {
-	case !tasklife.Wanted(t):
+	case !tasklife.Wanted(t) && !tasklife.KeepsTraffic(t):
 		if running {
 			return protocol.EndpointDraining
 		}

@@ -44,10 +44,18 @@ func Runs(v *store.View, t *store.Task) bool {
 	return t.Status.State == swarm.TaskStateRunning && !t.Hook() && n != nil && n.Status.State != swarm.NodeStateDown
 }
 
+// MayClaim reports whether the last check of a task counts. On a node that lacks only its meshd, that of the present primary does.
+func MayClaim(v *store.View, s *store.Service, t *store.Task) bool {
+	unchecked := t.ID == s.Primary.Task && v.Node(t.NodeID).LacksOnlyDaemon() && (tasklife.Wanted(t) || tasklife.KeepsTraffic(t))
+	return Runs(v, t) || unchecked && t.Status.State == swarm.TaskStateRunning
+}
+
 // Claimants returns the tasks that pass the check. The first gets the connections: the present primary, or else the one that has waited
-// longest. Those whose checks have fallen silent come later, and last those that are stopping, because they take no new connections.
+// longest. A primary whose last checks have failed comes later, and last come those that are stopping or stranded.
 func Claimants(v *store.View, s *store.Service) []*store.Task {
-	all := slices.DeleteFunc(v.TasksOfService(s.ID), func(t *store.Task) bool { return !t.Claim.Passes || !Runs(v, t) })
+	all := slices.DeleteFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
+		return !t.Claim.Passes || !MayClaim(v, s, t) || t.Claim.Failure != "" && t.ID != s.Primary.Task
+	})
 	rank := func(t *store.Task) (n int) {
 		if !tasklife.Wanted(t) {
 			n = 4

@@ -23,7 +23,7 @@ func choosePrimary(s snapshot, d *decision) bool {
 		return false
 	}
 	for _, t := range s.tasks {
-		if t.Claim.Passes && !tasklife.Ended(t) && (!used || !primary.Runs(s.view, t)) {
+		if t.Claim.Passes && !tasklife.Ended(t) && (!used || !primary.MayClaim(s.view, s.service, t)) {
 			next := *t
 			next.Claim = protocol.Claim{}
 			d.update(&next)

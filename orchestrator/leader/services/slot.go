@@ -213,7 +213,7 @@ func (r *reconciler) sortOut(s *slot) (changed []*store.Task) {
 			changed = append(changed, next)
 		case moveTask:
 		case strandTask:
-			changed, s.stranded = append(changed, strand(t)), true
+			changed, s.stranded = append(changed, r.evictor.strand(t)), true
 		}
 	}
 	s.wanted = kept

@@ -11,8 +11,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
-// A node that is down may only be cut off for a moment, and its tasks then still run. So they are not shut down but stranded: they get no
-// connections and their slots get successors, while their desired state stays. Whatever happens first decides:
+// A node that is down may only be cut off for a moment, and its tasks then still run. So they are not shut down but stranded: their slots
+// get successors, while their desired state stays. They get connections only if the node lacks nothing but its meshd, and then stay until a
+// successor serves. Whatever happens first decides:
 //
 //	a successor starts                    the stranded task is shut down
 //	the node returns                      the successors are withdrawn, and the task continues
@@ -38,10 +39,15 @@ func (e *evictor) mayContinue(t *store.Task) bool {
 		e.allows(t.SpecVersion, n) && (e.isCurrent(t) || !tasklife.IsJob(e.service.Spec.Mode))
 }
 
-func strand(t *store.Task) *store.Task {
+func (e *evictor) strand(t *store.Task) *store.Task {
 	next := *t
-	next.Stranded, next.Returned = true, time.Time{}
+	next.Stranded, next.Reachable, next.Returned = true, e.isReachable(t), time.Time{}
 	return &next
+}
+
+// isReachable reports whether a task on a node that is down still serves. A fenced one ends with its lease.
+func (e *evictor) isReachable(t *store.Task) bool {
+	return e.nodes[t.NodeID].LacksOnlyDaemon() && tasklife.Serves(t) && !t.Fenced
 }
 
 // resolveStranded ends or continues the stranded tasks of the slots.
@@ -62,7 +68,8 @@ func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decisi
 	returned := placement.Reached(e.nodes[t.NodeID])
 	switch {
 	case slices.ContainsFunc(newer, func(o *store.Task) bool {
-		return tasklife.Started(o) && tasklife.Before(o.DesiredState, swarm.TaskStateShutdown)
+		ready := tasklife.Serves(o) || tasklife.Started(o) && (!t.Reachable || tasklife.IsJob(e.service.Spec.Mode))
+		return ready && tasklife.Before(o.DesiredState, swarm.TaskStateShutdown)
 	}):
 	case t.Status.State == swarm.TaskStateComplete && (tasklife.IsJob(e.service.Spec.Mode) || e.runsOnce()) && e.isCurrent(t):
 		return append(s.withdraw(newer), e.shutDown(t)) // the work is done
@@ -73,8 +80,8 @@ func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decisi
 		return e.resume(s, t, d)
 	case !slices.ContainsFunc(s.wanted, func(o *store.Task) bool { return tasklife.In(o, tasklife.Standby) && tasklife.Placed(o) }):
 		s.stranded = true
-		if tasklife.In(t, tasklife.Returning) {
-			return []*store.Task{strand(t)}
+		if tasklife.In(t, tasklife.Returning) || t.Reachable != e.isReachable(t) {
+			return []*store.Task{e.strand(t)}
 		}
 		return nil
 	}
@@ -106,7 +113,7 @@ func (e *evictor) resume(s *slot, t *store.Task, d *decision) []*store.Task {
 		d.wake(end)
 		return nil
 	default:
-		next.Stranded, next.Returned = false, time.Time{}
+		next.Stranded, next.Reachable, next.Returned = false, false, time.Time{}
 	}
 	return []*store.Task{&next}
 }

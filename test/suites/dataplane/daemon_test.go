@@ -26,6 +26,7 @@ import (
 	"github.com/meshd/meshd/ipvs/lvs"
 	"github.com/meshd/meshd/ipvs/nat"
 	daemons "github.com/meshd/meshd/meshd/dataplane" // this package has the same name
+	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/multicast"
 	"github.com/meshd/meshd/overlay/overlaytest"
@@ -39,7 +40,10 @@ import (
 const daemonEnv = "DATAPLANE_TEST_RUNDIR"
 
 func TestMain(m *testing.M) {
-	helpers := map[string]func([]string) error{wireguard.HelperCommand: wireguard.Serve, multicast.Command: multicast.Serve}
+	helpers := map[string]func([]string) error{
+		wireguard.HelperCommand: wireguard.Serve, multicast.Command: multicast.Serve,
+		standby.Command: func([]string) error { return nil }, // these tests would have to end it
+	}
 	if len(os.Args) > 1 && helpers[os.Args[1]] != nil {
 		if err := helpers[os.Args[1]](os.Args[2:]); err != nil {
 			os.Exit(1)
@@ -142,7 +146,7 @@ func chooseDriver(dir string, log *slog.Logger) (overlay.Driver, error) {
 
 // openResolver answers the queries of containers, and has the kernel answer them if it can.
 func openResolver(o *overlay.Overlay, driver overlay.Driver, dir string, log *slog.Logger) (*daemons.Resolver, error) {
-	r, err := daemons.OpenResolver(filepath.Join(dir, "names.json"), dns.Config{Logger: log})
+	r, err := daemons.OpenResolver(standby.Config{Path: filepath.Join(dir, "names.json"), Logger: log})
 	if err != nil {
 		return nil, err
 	}
