@@ -179,7 +179,7 @@ func addSamples(v *store.View, edges edgeSet, nodes map[string]sample) {
 	for _, n := range nodes {
 		for _, s := range n.Samples {
 			if service := v.ServiceByName(s.Service); service != nil {
-				e := edges.at(callerKey(v, s.Caller), service, 0)
+				e := edges.at(callerKey(v, s.Key), service, 0)
 				sums[e] = cmp.Or(sums[e], &measure.Sum{})
 				sums[e].Add(s)
 			}
@@ -193,11 +193,14 @@ func addSamples(v *store.View, edges edgeSet, nodes map[string]sample) {
 	}
 }
 
-func callerKey(v *store.View, caller string) string {
-	if caller == "" {
+func callerKey(v *store.View, k measure.Key) string {
+	switch {
+	case k.Caller == "" && k.Estimated:
+		return fromOutside
+	case k.Caller == "":
 		return fromHTTP
 	}
-	if s := v.ServiceByName(caller); s != nil {
+	if s := v.ServiceByName(k.Caller); s != nil {
 		return key(kindService, s.ID)
 	}
 	return fromContainer

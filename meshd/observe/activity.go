@@ -67,6 +67,9 @@ func (o *Observer) Activity(ctx context.Context) (Activity, error) {
 	if o.Samples != nil && out.Routes != nil { // do not wait twice for a proxy that hangs
 		out.Samples, _ = o.Samples(ctx) // an older proxy has none
 	}
+	if o.Responses != nil {
+		out.Samples = append(out.Samples, o.Responses.Samples()...)
+	}
 	for _, s := range stats.Services {
 		t := Traffic{Way: fmt.Sprint(s.Key), Service: s.Name, Connections: s.Connections, Clients: clients[s.Key]}
 		for _, b := range s.Backends {

@@ -46,7 +46,7 @@ func (t *tracer) remoteHop(who string, p overlay.Path, e protocol.Endpoint, know
 	}
 	t.ok("endpoint", "%s is on %s", who, name)
 	switch {
-	case known && node.Down:
+	case known && node.Down && !node.Responds:
 		t.broken("tunnel", "docker node ls shows its state; new connections go to other nodes", "%s is down", name)
 	case known && node.DataAddr != p.Node:
 		t.broken("tunnel", "meshctl net check shows the differences", "the kernel sends to %s, but the node's address is %s", p.Node, node.DataAddr)

@@ -75,6 +75,9 @@ func New(c Config) (*Observer, error) {
 		ErrorLog: &scrapeLog{log: c.Logger, warn: rate.Sometimes{Interval: time.Minute}}, ErrorHandling: promhttp.ContinueOnError,
 	}
 	all := prometheus.Gatherers{registry, proxied{c.Proxy}}
+	if c.Responses != nil {
+		all = append(all, proxied{c.Responses.Metrics})
+	}
 	o.metrics = promhttp.HandlerFor(all, opts)
 	opts.MaxRequestsInFlight = maxScrapes
 	o.limited = &sourceQueue{Handler: promhttp.HandlerFor(all, opts)}

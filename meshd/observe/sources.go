@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/observe/connections"
+	"github.com/meshd/meshd/meshd/observe/responses"
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/report"
@@ -49,6 +50,8 @@ type Sources struct {
 	Proxy func(context.Context) ([]byte, error)
 	// Samples returns the requests that the proxy has seen in the last minute. It is optional.
 	Samples func(context.Context) ([]measure.Sample, error)
+	// Responses has those that the load balancer has seen. It is optional.
+	Responses *responses.Counter
 	// EngineDirs returns the folders with the engine's data and images. It is optional.
 	EngineDirs func() []string
 	// Redirects reports whether a task's connections to a destination go to the HTTP proxy.

@@ -31,7 +31,7 @@ func (t *tracer) throughGateway(addr netip.Addr) bool {
 	case !exit.Node.IsValid() || own.Is4() != addr.Is4():
 		t.broken("egress", "the label needs a name from meshctl node ls, or for each IP version an address from meshctl address ls",
 			"%s: there is no gateway for %s: connections are refused", setting, addr)
-	case gateway.Down:
+	case gateway.Down && !gateway.Responds:
 		t.broken("egress", "start that node, or change the label", "%s: node %s is down: packets are lost", setting, nodeName(gateway))
 	case !t.paths(mesh.VNI, own).Exit:
 		t.broken("egress", "an encrypted ingress network needs the data path ebpf on both nodes; meshctl net check shows other causes",

@@ -27,7 +27,8 @@ func (p printer) requests(ctx context.Context) error {
 	case err != nil, len(rows) == 0 && !p.Requests:
 		return err
 	case len(rows) == 0:
-		fmt.Fprintln(p.warnings, "No requests in the last minute. Only those to services with the label mesh.protocol or mesh.http.host are measured.")
+		fmt.Fprintln(p.warnings, "No requests in the last minute. "+
+			"TLS and HTTP/2 are only seen with the label mesh.protocol or mesh.http.host.")
 	case !p.Requests:
 		fmt.Fprintln(p.out)
 	}
@@ -53,15 +54,23 @@ func (p printer) requestRows(ctx context.Context) (rows []formatter.SubContext, 
 		p.warn(report.Missing)
 		for _, r := range report.Requests {
 			if !seen[r.Key] {
-				rows = append(rows, &requestRow{
-					Service: r.Service, From: r.Caller + r.Host + r.Path, Rate: fmt.Sprintf("%.2f", r.Rate),
-					Errors: percent(r.Errors), Canceled: percent(r.Canceled), P50: latency(r.P50), P95: latency(r.P95), P99: latency(r.P99),
-				})
+				rows = append(rows, rowOf(r))
 			}
 			seen[r.Key] = true
 		}
 	}
 	return rows, nil
+}
+
+func rowOf(r usage.Requests) *requestRow {
+	row := &requestRow{
+		Service: r.Service, From: r.Caller + r.Host + r.Path, Rate: fmt.Sprintf("%.2f", r.Rate),
+		Errors: percent(r.Errors), Canceled: percent(r.Canceled), P50: latency(r.P50), P95: latency(r.P95), P99: latency(r.P99),
+	}
+	if r.Estimated {
+		row.Canceled = none
+	}
+	return row
 }
 
 func latency(seconds float64) string {

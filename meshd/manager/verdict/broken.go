@@ -6,13 +6,19 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/orchestrator/leader/services"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 const (
 	// A version without a health check may fail requests while it starts. It is broken after provenAfter if old tasks show that it is the
 	// cause, and otherwise after likelyAfter.
 	provenAfter, likelyAfter = 10 * time.Second, 30 * time.Second
+	// likelyWithData replaces likelyAfter if the database that the version may need has just been replaced, too.
+	likelyWithData = 5 * time.Minute
 	// few requests say nothing about a version.
 	few = 5
 	// A version works if it fails less than this share.
@@ -46,7 +52,27 @@ func (c *comparison) judgeBroken(v *services.Verdict, before count) {
 	}
 	c.failingSince = cmp.Or(c.failingSince, c.lastFailure)
 	lasted := c.lastFailure - c.failingSince
-	if v.Broken = now.updated.failed >= few && (lasted >= likelyAfter || v.Failed && lasted >= provenAfter); v.Broken && v.Worse == "" {
+	if v.Broken = now.updated.failed >= few && (lasted >= c.patience() || v.Failed && lasted >= provenAfter); v.Broken && v.Worse == "" {
 		v.Worse = fmt.Sprintf("new tasks failed %v requests, old tasks %v in their last minutes%s", now.updated, before, c.failingPaths())
 	}
+}
+
+// patience returns how long a version may fail before it is broken, unless old tasks show that it is the cause.
+func (c *comparison) patience() time.Duration {
+	if c.withData {
+		return likelyWithData
+	}
+	return likelyAfter
+}
+
+// replacesData reports whether another service of the stack, with data and another image, has been replaced around the start of an update.
+func replacesData(v *store.View, s *store.Service) bool {
+	image := func(s *store.Service) string {
+		return cmp.Or(s.Spec.TaskTemplate.ContainerSpec, &swarm.ContainerSpec{}).Image
+	}
+	return s.Stack() != "" && slices.ContainsFunc(v.Services(), func(o *store.Service) bool {
+		u := o.UpdateStatus
+		replaced := u != nil && u.StartedAt != nil && s.UpdateStatus.StartedAt.Sub(*u.StartedAt) < likelyWithData
+		return replaced && o.Stack() == s.Stack() && image(o) != image(s) && len(volumes.Writable(&o.Spec.TaskTemplate)) > 0
+	})
 }

@@ -159,6 +159,8 @@ type comparison struct {
 	// first has the first requests of the new version. The times are those of its failures.
 	first                     versions
 	lastFailure, failingSince time.Duration
+	// withData is the result of replacesData.
+	withData bool
 }
 
 func (c *comparison) add(r request, path string) {

@@ -123,3 +123,13 @@ func TestSlowStartIsNotBroken(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowDatabaseIsNotBroken(t *testing.T) {
+	c := comparison{withData: true}
+	for at := -time.Minute; at < likelyWithData+2*time.Second; at += time.Second {
+		c.add(request{at: at, updated: at > 0, failed: at > 0}, "/")
+		if v := c.verdict(); v.Broken && at < likelyWithData {
+			t.Fatalf("after %v: %+v", at, v)
+		}
+	}
+}

@@ -117,7 +117,7 @@ func (w *watcher) verdict(ctx context.Context, s *store.Service) services.Verdic
 	}
 	v := u.result
 	v.Wait, v.Blind = v.Wait && now.Sub(u.suspected) < maxSuspicion, now.Before(u.blindUntil)
-	v.Failing = v.Failing && now.Sub(u.failing) < likelyAfter+maxSuspicion && now.Sub(u.started)-u.lastFailure < minQuiet
+	v.Failing = v.Failing && now.Sub(u.failing) < u.patience()+maxSuspicion && now.Sub(u.started)-u.lastFailure < minQuiet
 	quiet := max(minQuiet, cmp.Or(s.Spec.UpdateConfig, &swarm.UpdateConfig{}).Monitor)
 	v.Untested = u.first.updated.total < enough && len(u.open) > 0 && now.Sub(u.started)-u.open[len(u.open)-1].at < quiet
 	return v
@@ -190,6 +190,7 @@ func (w *watcher) ask(ctx context.Context, s *source, asked map[string]*update, 
 			r, service := reports[id], v.Service(id)
 			if n := len(r.Requests); n > 0 && n <= recent.Kept && r.Next != u.next[s.id] && u.concerns(service) {
 				s.busy, w.arrived = true, w.arrived+n
+				u.withData = u.withData || u.result.Failing && replacesData(v, service)
 				u.addReport(s.id, r, now, func(task string) bool { return isUpdated(v.Task(task), service) })
 			}
 		}

@@ -9,7 +9,7 @@ const (
 	NodeRequestsPath = "/mesh/net/requests"
 )
 
-// RequestReport has the requests that the proxies of all nodes have seen in about the last minute, sorted by service.
+// RequestReport has the requests that all nodes have seen in about the last minute, sorted by service.
 type RequestReport struct {
 	Requests []Requests
 	// Missing is empty unless the figures are partial.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
@@ -22,9 +23,14 @@ func (m *monitor) lookAtConnections() {
 	view := m.View()
 	if all, err := m.Traffic(); err == nil && len(view.Nodes) > 0 {
 		before, ids := m.balanced, serviceIDs(view)
-		m.balanced = ways{}
+		answered, responses := m.answered, m.Responses()
+		m.balanced, m.answered = ways{}, ways{}
 		for _, t := range all {
 			key := wayKey{ids[t.Name], describeKey(t.Key)}
+			if w := answered[key]; key.service != "" && (w != nil || responses[t.Key].Failed > 0) {
+				m.answered[key] = cmp.Or(w, &way{})
+				m.answered[key].addResponses(key, t, responses[t.Key])
+			}
 			if w := before[key]; key.service != "" && (w != nil || len(t.Outcomes) > 0 || t.Unserved > 0) {
 				m.balanced[key] = cmp.Or(w, &way{})
 				m.balanced[key].addConnections(key, t)
@@ -32,6 +38,23 @@ func (m *monitor) lookAtConnections() {
 		}
 	}
 	m.add(m.balanced.conditions()...)
+	m.add(m.answered.conditions()...)
+}
+
+// addResponses judges the status lines that the load balancer has counted.
+func (w *way) addResponses(key wayKey, t *ebpf.Traffic, added attempts.Counts) {
+	w.patient = true // a proxy of the user's own responds with errors whenever a task behind it restarts
+	w.update(store.RouteFails, web.Traffic{Service: key.service, Route: key.name, Counts: w.previous.Plus(added), Tasks: servingIn(t)})
+}
+
+// servingIn identifies some tasks that get new connections.
+func servingIn(t *ebpf.Traffic) (tasks []string) {
+	for _, b := range t.Backends {
+		if !b.Draining && !b.Away && len(tasks) < web.NamedTasks {
+			tasks = append(tasks, b.Addr.String())
+		}
+	}
+	return tasks
 }
 
 func (w *way) addConnections(key wayKey, t *ebpf.Traffic) {
@@ -52,11 +75,7 @@ func (w *way) addConnections(key wayKey, t *ebpf.Traffic) {
 	if !t.LocalOnly && !t.Hold { // these have no backend on purpose
 		now.Unserved += int64(t.Unserved)
 	}
-	for _, b := range t.Backends {
-		if !b.Draining && !b.Away && len(now.Tasks) < web.NamedTasks {
-			now.Tasks = append(now.Tasks, b.Addr.String())
-		}
-	}
+	now.Tasks = servingIn(t)
 	w.update(store.ConnectionsFail, now)
 }
 
@@ -73,11 +92,18 @@ func serviceIDs(v agent.View) map[string]string {
 	return ids
 }
 
+// The names of the load balancer's ways begin with these, and those of the proxy do not.
+const ofVIP, ofPort = "its virtual IP ", "its published port "
+
+func isBalanced(c store.Condition) bool {
+	return strings.HasPrefix(c.Name, ofVIP) || strings.HasPrefix(c.Name, ofPort)
+}
+
 func describeKey(k ipvs.Key) string {
 	if !k.Published() {
-		return "its virtual IP " + k.VIP.String()
+		return ofVIP + k.VIP.String()
 	}
-	text := fmt.Sprint("its published port ", k.Port)
+	text := fmt.Sprint(ofPort, k.Port)
 	if k.Protocol == ipvs.UDP {
 		text += "/udp"
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/attempts"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -115,6 +116,7 @@ func (c *cluster) restart() {
 		View: func() agent.View {
 			return agent.View{Nodes: []protocol.Node{{}}, Networks: []protocol.Network{{Services: []protocol.Service{{ID: "s", Name: "shop"}}}}}
 		},
+		Responses: func() map[ipvs.Key]attempts.Counts { return nil },
 		Traffic: func() ([]*ebpf.Traffic, error) {
 			return []*ebpf.Traffic{{Service: ipvs.Service{Name: "shop", Backends: []ipvs.Backend{{}}}, Outcomes: c.get().outcomes}}, nil
 		},

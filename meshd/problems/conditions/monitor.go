@@ -2,6 +2,7 @@ package conditions
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -10,10 +11,13 @@ import (
 
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/internal/phrase"
+	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/attempts"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -59,6 +63,10 @@ type Sources struct {
 	// Traffic is that of the load balancer, and View has the IDs of its services.
 	Traffic func() ([]*ebpf.Traffic, error)
 	View    func() agent.View
+	// Responses returns what the load balancer has counted since the previous call.
+	Responses func() map[ipvs.Key]attempts.Counts
+	// Shortages returns what tasks have lacked since the previous call. It is optional.
+	Shortages func() map[string]recorder.Shortages
 	// Lookups returns the counters of the resolver, and Checkup runs the cheap checks of the doctor.
 	Lookups func() (total, failed int64)
 	Checkup func() []report.Finding
@@ -78,13 +86,16 @@ type monitor struct {
 	// inherited has those from before the start that cannot be found again at once.
 	inherited []store.Condition
 
-	applied  <-chan struct{} // replaced when the maps may have changed
-	behind   map[string]uint64
-	disks    map[string]*disk
-	proxy    proxyState
-	balanced ways
-	lookups  lookups
-	stamp    string // at the last checkup
+	applied <-chan struct{} // replaced when the maps may have changed
+	behind  map[string]uint64
+	disks   map[string]*disk
+	proxy   proxyState
+	// balanced has the connections of the load balancer, and answered their responses.
+	balanced, answered ways
+	// shortages has the time when each was last seen.
+	shortages map[shortage]time.Time
+	lookups   lookups
+	stamp     string // at the last checkup
 
 	search    search
 	searching <-chan search // nil unless a search is under way
@@ -95,7 +106,10 @@ type monitor struct {
 func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Condition {
 	if m.looks == 0 {
 		m.started, m.before, m.disks = time.Now(), stored, map[string]*disk{}
-		m.proxy.ways, m.balanced = resumeWays(stored, store.RouteFails), resumeWays(stored, store.ConnectionsFail)
+		ofProxy := slices.DeleteFunc(slices.Clone(stored), isBalanced)
+		m.proxy.ways, m.balanced = resumeWays(ofProxy, store.RouteFails), resumeWays(stored, store.ConnectionsFail)
+		m.answered = resumeWays(m.had(store.RouteFails), store.RouteFails)
+		maps.DeleteFunc(m.answered, func(k wayKey, _ *way) bool { return m.proxy.ways[k] != nil })
 		m.inherited = m.had(store.NodeCloned, store.NetworkBehind, store.MapFilling)
 	}
 	m.found = nil
@@ -115,6 +129,7 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 	}
 	m.lookAtWriters(ctx)
 	m.lookAtDirectories()
+	m.lookAtTasks()
 	if due, end := m.Certificate.RenewAt(), m.Certificate.NotAfter(); time.Since(due) > end.Sub(due)/2 {
 		m.add(store.Condition{Type: store.RenewalOverdue, Expires: end})
 	}

@@ -58,7 +58,7 @@ func bounded(list []store.Condition) (out []store.Condition) {
 	order := func(a, b store.Condition) int {
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name))
 	}
-	slices.SortStableFunc(out, order)
+	slices.SortStableFunc(out, func(a, b store.Condition) int { return cmp.Or(order(a, b), cmp.Compare(a.Total, b.Total)) })
 	out = slices.CompactFunc(out, func(a, b store.Condition) bool { return order(a, b) == 0 })
 	return out[:min(len(out), maxConditions)]
 }

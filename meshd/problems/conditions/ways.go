@@ -41,6 +41,8 @@ type way struct {
 	lastFailure         time.Time
 	blamed              []string         // the tasks at lastFailure, or nil if they are unknown
 	fails               *store.Condition // nil if the way works
+	// patient is set if even requests that mostly get errors need minLooks.
+	patient bool
 	// connections counts for the load balancer.
 	connections attempts.Counter
 	port        uint16 // of the task, in the last connection that has failed
@@ -113,7 +115,7 @@ func (w *way) update(fails store.ConditionType, t web.Traffic) {
 	case w.blamed == nil && w.fails != nil && !w.fails.Doubtful:
 		w.blamed = t.Tasks
 	}
-	lasts := s.looks >= minLooks || fails == store.RouteFails && 2*s.failed >= s.total && 2*added.Silent <= added.Failed
+	lasts := s.looks >= minLooks || fails == store.RouteFails && !w.patient && 2*s.failed >= s.total && 2*added.Silent <= added.Failed
 	proven := w.succeeded >= w.needed()
 	quiet := time.Since(w.lastFailure)
 	replaced := t.Problem == "" && !slices.ContainsFunc(t.Tasks, func(id string) bool { return slices.Contains(w.blamed, id) })

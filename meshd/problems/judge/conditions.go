@@ -60,6 +60,8 @@ func findConditions(c *Case, _ string) {
 				f, judged[same] = conditionOfWriter(s, OfNode(n).Name, is), true
 			case is.Type == store.DirectoryReplaced:
 				f, judged[same] = conditionOfDirectory(s, OfNode(n).Name), true
+			case is.Type == store.ProcessKilled || is.Type == store.MountFull:
+				f, judged[same] = conditionOfTask(s, n, is), true
 			case is.Type == store.CallsFail:
 				f, judged[same] = conditionOfCalls(OfService(s), OfNode(n).Name, is), true
 			case is.Type == store.CertificateExpires || is.Type == store.CertificateMissing:
@@ -71,8 +73,11 @@ func findConditions(c *Case, _ string) {
 			if f.Reason = string(is.Type); is.Error != "" {
 				f.Cause += ": " + is.Error
 			}
-			if f.Check == checkDisk {
+			switch f.Check {
+			case checkDisk:
 				explainDisk(c, &f.Problem)
+			case checkRequests:
+				f.Cause += shortagesOf(c, c.Service(is.Service))
 			}
 			c.Report(f)
 		}

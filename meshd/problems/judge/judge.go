@@ -114,7 +114,7 @@ func ID(kind store.Kind, subjectID, check, item string) string {
 }
 
 // Checks that other judges refer to.
-const checkNode, checkTasks, checkDisk = "node", "tasks", "disk"
+const checkNode, checkTasks, checkDisk, checkRequests = "node", "tasks", "disk", "requests"
 
 // NodeDown returns the ID of the problem that a node is down.
 func NodeDown(nodeID string) string { return ID(store.KindNode, nodeID, checkNode, "") }

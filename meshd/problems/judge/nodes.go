@@ -66,6 +66,10 @@ func judgePresence(c *Case, n *store.Node) {
 	case down:
 		f.Cause = name + " is down" + movedTasks(c, n)
 		f.Advice = "check that the machine runs, and `systemctl status meshd` and `meshctl doctor` there. If it is gone for good: " + remove
+		if n.LacksOnlyDaemon() {
+			f.Advice = "the machine responds, so its tasks keep their traffic until they are replaced. See `systemctl status meshd` there. " +
+				"If it is gone for good: " + remove
+		}
 	case manager && n.ManagerStatus != nil && n.ManagerStatus.Reachability == swarm.ReachabilityUnreachable:
 		f.Reason, f.Cause = "manager_unreachable", "the leader cannot reach manager "+name
 		f.Advice = "check `systemctl status meshd` there, and that the other managers reach its control port: `meshctl doctor`"

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/primary"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -19,7 +20,7 @@ func (sc *serviceCase) unclearPrimary() *Finding {
 		return nil
 	}
 	runs := slices.DeleteFunc(sc.TasksOfService(s.ID), func(t *store.Task) bool { return !primary.Runs(sc.View, t) || !tasklife.Wanted(t) })
-	if len(runs) == 0 {
+	if len(runs) == 0 || len(sc.lostMembers()) > 0 {
 		return nil
 	}
 	first := slices.MinFunc(runs, func(a, b *store.Task) int { return a.Status.Timestamp.Compare(b.Status.Timestamp) })
@@ -40,6 +41,30 @@ func (sc *serviceCase) unclearPrimary() *Finding {
 		return nil
 	}
 	return f
+}
+
+// lostMembers returns the problems of the nodes that a service without a primary has lost.
+func (sc *serviceCase) lostMembers() (nodesDown []string) {
+	if s := sc.service; !primary.Used(s) || s.Primary.Task != "" {
+		return nil
+	}
+	for _, t := range sc.TasksOfService(sc.service.ID) {
+		if n := sc.Node(t.NodeID); tasklife.In(t, tasklife.Stranded) && !withdrawn(n) && !placement.Reached(n) {
+			nodesDown = append(nodesDown, NodeDown(n.ID))
+		}
+	}
+	return nodesDown
+}
+
+// reportLostPrimary makes the problem of a node name the service that has lost its primary.
+func (sc *serviceCase) reportLostPrimary() {
+	if causes, s := sc.lostMembers(), sc.service; len(causes) > 0 {
+		sc.Report(Finding{For: restartTime, Brief: s.Spec.Name + " has no primary", CausedBy: causes, Problem: store.Problem{
+			Subject: OfService(s), Check: "election", Reason: "no_primary", Severity: store.SeverityError,
+			Cause:  "service " + s.Spec.Name + " has lost a node and has no primary, so its clients are refused",
+			Advice: fmt.Sprintf("see why the database elects none: `meshctl service logs --tail 20 %s`", s.Spec.Name),
+		}})
+	}
 }
 
 // judgePrimarySupport reports nodes that have joined, or gone back to an earlier version, after a service got the label.

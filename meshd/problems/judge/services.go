@@ -48,6 +48,11 @@ func serviceJudge() Judge {
 			switch o := e.Object().(type) {
 			case *store.Service:
 				touch(o.ID)
+			case *store.Conditions:
+				old, _ := e.Old.(*store.Conditions)
+				for _, is := range slices.Concat(o.List, cmp.Or(old, o).List) {
+					touch(is.Service)
+				}
 			case *store.Task:
 				touch(o.ServiceID)
 				if e.New == nil && (tasklife.Failed(o) || o.Status.State == swarm.TaskStateComplete && o.JobIteration == nil) {
@@ -70,6 +75,7 @@ func (sc *serviceCase) judge() {
 	if sc.service.Why().Skipped { // it is not meant to run
 		return
 	}
+	sc.reportLostPrimary()
 	update := sc.stoppedUpdate()
 	var f *Finding
 	for _, found := range []*Finding{
@@ -94,7 +100,7 @@ func (sc *serviceCase) judge() {
 		f.Advice += fmt.Sprintf(". To return to the previous version: `docker service rollback %s`", s.Spec.Name)
 	}
 	f.ID, f.Subject, f.Check = TasksFail(s.ID), OfService(s), cmp.Or(f.Check, checkTasks)
-	f.Cause, f.Brief = "service "+s.Spec.Name+f.Cause, s.Spec.Name+cmp.Or(f.Brief, f.Cause)
+	f.Cause, f.Brief = "service "+s.Spec.Name+f.Cause+shortagesOf(sc.Case, s), s.Spec.Name+cmp.Or(f.Brief, f.Cause)
 	f.CausedBy = append(f.CausedBy, sc.failedDependencies()...)
 	f.CausedBy = append(f.CausedBy, renameConflict(s), lostImage(sc.View, s))
 	sc.Report(*f)

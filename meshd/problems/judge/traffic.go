@@ -8,8 +8,13 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
+
+// usualStart is how long a task may take to become healthy before the clients that wait for it count.
+const usualStart = 30 * time.Second
 
 // conditionOfWay returns the finding for requests or connections that fail on a node, or zero if they are no problem.
 func conditionOfWay(c *Case, s *store.Service, node string, is store.Condition) (f Finding) {
@@ -17,10 +22,11 @@ func conditionOfWay(c *Case, s *store.Service, node string, is store.Condition) 
 		return Finding{}
 	}
 	c.Passed(c.Now.Add(5 * time.Second)) // this is cheaper than to observe all tasks
-	f.Subject, f.Check, f.Severity, f.For = OfService(s), "requests", store.SeverityError, twoLooks
+	f.Subject, f.Check, f.Severity, f.For = OfService(s), checkRequests, store.SeverityError, twoLooks
 	f.Brief, f.CausedBy = "requests to "+s.Spec.Name+" fail", []string{TasksFail(s.ID)}
-	runs := false
+	runs, starts := false, false
 	for _, t := range c.TasksOfService(s.ID) {
+		starts = starts || t.Status.State == swarm.TaskStateStarting && tasklife.Wanted(t) && c.Passed(t.UpdatedAt.Add(usualStart))
 		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
 			runs, f.CausedBy = true, append(f.CausedBy, NodeDown(t.NodeID), EngineSilent(t.NodeID))
 		}
@@ -30,6 +36,9 @@ func conditionOfWay(c *Case, s *store.Service, node string, is store.Condition) 
 		what := map[store.ConditionType]string{store.RouteFails: "requests", store.ConnectionsFail: "connections"}[is.Type]
 		f.Cause = fmt.Sprintf("%s to service %s fail: %d of %d for %s on node %s", what, s.Spec.Name, is.Count, is.Total, is.Name, node)
 		f.Advice = "see `meshctl service logs " + s.Spec.Name + "`. `meshctl doctor` checks where it listens, and the paths between the nodes"
+	case starts && (!runs || primary.Used(s) && s.Primary.Task == ""):
+		f.For, f.Cause = threeLooks, fmt.Sprintf("requests to service %s fail: its tasks have started, but are not healthy yet", s.Spec.Name)
+		f.Advice = "see what they wait for: `meshctl service logs " + s.Spec.Name + "`"
 	case runs || c.Problem(TasksFail(s.ID)) != nil || c.Problem(ID(store.KindService, s.ID, f.Check, "")) != nil:
 		f.For, f.Cause = threeLooks, fmt.Sprintf("requests to service %s fail: node %s reaches no task for %s", s.Spec.Name, node, is.Name)
 		f.Advice = "see `meshctl service ps " + s.Spec.Name + "`. If tasks run, `meshctl doctor` tests the connections between the nodes"

@@ -38,6 +38,9 @@ func (c Counts) Since(o Counts) Counts {
 	}
 }
 
+// Plus returns the sum of two counts.
+func (c Counts) Plus(o Counts) Counts { return c.Since(Counts{}.Since(o)) }
+
 // maxVotes is the number of failures of other clients after which the worst one is forgotten.
 const maxVotes = 8
 

@@ -25,6 +25,9 @@ func (t *Table) WriteMetrics(w io.Writer, now time.Time) {
 	}
 	fmt.Fprintf(w, "# HELP %s Time from the headers of a request to those of its response.\n# TYPE %[1]s histogram\n", latency)
 	for k, s := range all {
+		if k.Estimated {
+			continue
+		}
 		labels := k.labels()
 		for i := 0; i < len(bounds); i += bucketsPerSeries {
 			fmt.Fprintf(w, "%s_bucket{%s,le=\"%g\"} %d\n", latency, labels, boundSeconds(i), total(s.Buckets[:i+1]))
@@ -47,5 +50,9 @@ func (t *Table) snapshot(now time.Time) map[Key]totals {
 }
 
 func (k Key) labels() string {
-	return fmt.Sprintf(`service=%q,caller=%q,host=%q,path="%s"`, k.Service, k.Caller, k.Host, escaper.Replace(k.Path))
+	labels := fmt.Sprintf(`service=%q,caller=%q,host=%q,path="%s"`, k.Service, k.Caller, k.Host, escaper.Replace(k.Path))
+	if k.Estimated {
+		labels += `,estimated="true"`
+	}
+	return labels
 }

@@ -16,8 +16,10 @@ type Key struct {
 	// Service and Caller are names of services. Caller may also be Containers or Others.
 	Service string
 	Caller  string `json:",omitempty"`
-	// Host and Path are those of the route, so clients cannot create series.
+	// Host and Path are those of the route, so clients cannot create series. The Host of a published port is like ":8080".
 	Host, Path string `json:",omitempty"`
+	// Estimated is set if the load balancer has counted status lines. Such a series has no latency.
+	Estimated bool `json:",omitempty"`
 }
 
 const (
@@ -105,12 +107,23 @@ func (t *Table) Record(now time.Time, k Key, r Result, latency time.Duration) {
 	}
 }
 
+// Count adds requests whose latency is unknown.
+func (t *Table) Count(now time.Time, k Key, r Result, n uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.advance(now)
+	s := t.find(k)
+	s.used = t.slot
+	s.Results[r] += n
+	s.recent[t.slot%slots].Results[r] += n
+}
+
 func (t *Table) find(k Key) *series {
 	if s := t.series[k]; s != nil {
 		return s
 	}
 	if len(t.series) >= maxSeries {
-		k = Key{Service: k.Service, Caller: Others}
+		k = Key{Service: k.Service, Caller: Others, Estimated: k.Estimated}
 	}
 	if t.series[k] == nil {
 		t.series[k] = &series{}

@@ -37,6 +37,9 @@
 // TestTroubles knows no expected problems. Clients use every way into an application, while troubles_kinds_test.go breaks one thing. If
 // they fail for a minute, a problem must name their service or what was broken. It must close afterwards, and routine work must open none.
 //
+// TestAbsence kills or stops meshd on any set of nodes, while clients use every way into an application and look up its names for each
+// call. No call may fail.
+//
 // TestResults makes random deploys. The command, the history, the dashboard's data and the message must have the same result for each.
 //
 // $MESHD and $MESHCTL select other programs than those in bin.

@@ -2,6 +2,7 @@ package apps
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +15,11 @@ import (
 )
 
 var shopServices = []string{"web", "api", "db", "files"}
+
+// The services of testdata/plain. Clients call only the first.
+const plainFront, plainApp, plainStore = "plain_front", "plain_app", "plain_store"
+
+var calledServices = append([]string{plainFront}, shopServices...)
 
 // trouble is a step of TestTroubles. It returns the name of what it has broken, or "" for routine work.
 type trouble struct {
@@ -36,8 +42,8 @@ var troubles = []trouble{
 	{"setting: crashes", func(s *shop) (string, func()) {
 		return s.set(s.anyService(), "--env-add SAMPLE_ERRORS=typo", "--env-rm SAMPLE_ERRORS")
 	}},
-	{"setting: errors in", func(s *shop) (string, func()) { // on other ways, meshd does not see the status
-		return s.set(pick(s.rng, shopServices[:2]), "--env-add SAMPLE_ERRORS="+pick(s.rng, []string{"30", "60", "100"}), "--env-rm SAMPLE_ERRORS")
+	{"setting: errors in", func(s *shop) (string, func()) {
+		return s.set(s.anyService(), "--env-add SAMPLE_ERRORS="+pick(s.rng, []string{"30", "60", "100"}), "--env-rm SAMPLE_ERRORS")
 	}},
 	{"setting: wrong route of", func(s *shop) (string, func()) {
 		return s.set("web", "--label-add mesh.http.port=80", "--label-add mesh.http.port=8080")
@@ -69,6 +75,43 @@ var troubles = []trouble{
 			}
 		}
 	}},
+	{"plain: errors in", func(s *shop) (string, func()) {
+		service := pick(s.rng, []string{plainApp, plainStore})
+		return s.set(service, "--env-add SAMPLE_ERRORS="+pick(s.rng, []string{"60", "100"}), "--env-rm SAMPLE_ERRORS")
+	}},
+	{"plain: another port in", func(s *shop) (string, func()) {
+		return s.set(pick(s.rng, []string{plainApp, plainStore}), "--env-add PORT=8081", "--env-rm PORT")
+	}},
+	{"plain: a wrong name in", func(s *shop) (string, func()) {
+		return s.set(plainApp, "--env-add SAMPLE_NEEDS=http://typo:8080/", "--env-add SAMPLE_NEEDS=http://store:8080/~/data/order")
+	}},
+	{"plain: a full disk in", func(s *shop) (string, func()) {
+		data := fmt.Sprintf("/proc/%d/root/data/", s.processesOf(plainApp)[0])
+		s.require("the disk is full", func(context.Context) error { // each request frees a block for a moment
+			filler, err := os.OpenFile(data+"filler", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+			s.must(err)
+			defer filler.Close()
+			os.Remove(data + "order")
+			filler.Write(make([]byte, 2<<20))
+			if info, err := filler.Stat(); err != nil || info.Size() < 2<<20 {
+				return errors.Join(errors.New("it has room"), err)
+			}
+			return nil
+		})
+		return plainApp, func() { s.must(os.Remove(data + "filler")) }
+	}},
+	{"plain: a frozen process in", func(s *shop) (string, func()) {
+		service := pick(s.rng, []string{plainApp, plainStore})
+		pid := s.processesOf(service)[0]
+		s.must(syscall.Kill(pid, syscall.SIGSTOP))
+		return service, func() { s.must(syscall.Kill(pid, syscall.SIGCONT)) }
+	}},
+	{"plain: a long start of", func(s *shop) (string, func()) {
+		return s.set(plainStore, "--health-cmd false --health-interval 5s --health-start-period 1h", "--no-healthcheck")
+	}},
+	{"link: none between node3 and", func(s *shop) (string, func()) {
+		return s.drop(nodes[1:2], "ip daddr "+s.nodes["node3"].Address+" drop; ip daddr != 198.18.0.0/15")
+	}},
 	{"node: power cut of", func(s *shop) (string, func()) {
 		node := pick(s.rng, nodes[1:])
 		s.must(s.lab.Kill(s.t.Context(), node))
@@ -80,6 +123,7 @@ var routine = []trouble{
 	work("update of web", updateService+"--force web", ""),
 	work("update of api", updateService+"--force api", ""),
 	work("update of db", updateService+"--force db", ""),
+	work("update of a plain project", updateService+"--force "+plainApp, ""),
 	work("scaling", "service scale -d files=4 api=1", "service scale files=2 api=2"),
 	work("drain", "node update --availability drain node2", "node update --availability active node2"),
 	work("an odd client", createService+"odd --constraint node.role==manager meshd/sample sample probe -every 200ms http://db:81/",

@@ -37,6 +37,7 @@ const (
 )
 
 // shop is an application. web has a route and calls api, which has mesh.protocol and connects to db. files has a published port.
+// Beside it runs the project in testdata/plain.
 type shop struct {
 	*drill
 	rng     *rand.Rand
@@ -61,7 +62,7 @@ func TestTroubles(t *testing.T) {
 		t.Run(fmt.Sprint("lab", first), func(t *testing.T) {
 			t.Parallel()
 			s := &shop{drill: &drill{t: t}, calls: map[string][]call{}}
-			s.start(lab.Options{Name: fmt.Sprint("troubles", first), Managers: 1}, "sample.tar")
+			s.start(lab.Options{Name: fmt.Sprint("troubles", first), Managers: 1}, "sample.tar", "apps/databases.tar")
 			s.install()
 			for i := first; i < len(planned); i += troubleLabs {
 				s.rng = rand.New(rand.NewPCG(seed, uint64(i)))
@@ -164,8 +165,10 @@ func (s *shop) install() {
 	} {
 		s.do(createService + service + " meshd/sample")
 	}
+	s.do("compose -f testdata/plain/compose.yaml up --detach")
 	caller := s.containersOf("caller")[0]
-	for service, url := range map[string]string{"web": entry, "files": entry + ":8100", "api": "api:8080", "db": "db:8080"} {
+	urls := map[string]string{"web": entry, "files": entry + ":8100", "api": "api:8080", "db": "db:8080", plainFront: entry + ":8200"}
+	for service, url := range urls {
 		program, start := []string{"docker", "--host", "unix://" + caller.node.Engine, "exec", "-i", caller.id, "sample"}, (*exec.Cmd).Run
 		if strings.HasPrefix(url, entry) {
 			program, start = []string{root + "/bin/sample"}, func(cmd *exec.Cmd) error { return s.lab.Exec(lab.Client, cmd) }
@@ -209,7 +212,7 @@ func (s *shop) failing() map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := map[string]string{}
-	for _, service := range shopServices {
+	for _, service := range calledServices {
 		s.calls[service] = slices.DeleteFunc(s.calls[service], func(c call) bool { return time.Since(c.at) > callWindow })
 		failed, last := 0, "no calls"
 		for _, c := range s.calls[service] {
@@ -267,7 +270,7 @@ func (s *shop) suffer(step int, k trouble) {
 		if broken == "" && len(named) > 0 {
 			s.t.Fatalf("routine work has opened %q", named)
 		}
-		for _, service := range shopServices {
+		for _, service := range calledServices {
 			since[service] = cmp.Or(since[service], time.Now())
 			switch problem := cmp.Or(named[service], named[broken]); {
 			case failing[service] == "" || problem != "":

@@ -9,7 +9,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/observe/usage"
 	"github.com/meshd/meshd/meshd/web/measure"
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -19,7 +18,7 @@ import (
 // Requests returns the requests from and to the service with an ID, or those of all services if the ID is empty.
 func Requests(ctx context.Context, from *store.Store, nodes http.RoundTripper, service string) usage.RequestReport {
 	var asked []*store.Node
-	from.View(func(v *store.View) { asked = measuring(v, service) })
+	from.View(func(v *store.View) { asked = v.Nodes() })
 	out, sums := usage.RequestReport{Requests: []usage.Requests{}}, map[measure.Key]*measure.Sum{}
 	rpc.AskAll(ctx, asked, askLimits, tunnel.Ask[[]measure.Sample](nodes, usage.NodeRequestsPath), func(i int, samples []measure.Sample, err error) {
 		if err != nil {
@@ -42,16 +41,6 @@ func Requests(ctx context.Context, from *store.Store, nodes http.RoundTripper, s
 	})
 	slices.SortFunc(out.Missing, func(a, b usage.Missing) int { return cmp.Compare(a.Node, b.Node) })
 	return out
-}
-
-// measuring returns all nodes, or none if no proxy can have seen a request from or to the service.
-func measuring(v *store.View, service string) []*store.Node {
-	for _, s := range v.Services() {
-		if s.Spec.Labels[label.Protocol] != "" || (service == "" || service == s.ID) && label.AsksHTTP(s.Spec.Labels) {
-			return v.Nodes()
-		}
-	}
-	return nil
 }
 
 func whyNoRequests(err error) string {

@@ -21,6 +21,8 @@ import (
 // cgroup has the directories of a container's cgroup. They differ only with cgroup v1. memory is empty if that controller is not mounted.
 type cgroup struct {
 	cpu, memory string
+	// quota and pids are those of the controllers cpu and pids.
+	quota, pids string
 	v1          bool
 }
 
@@ -68,10 +70,10 @@ func findCgroup(mounts []*mountinfo.Info, paths map[string]string) (cgroup, erro
 		return ""
 	}
 	if cpu := dir("cpuacct"); cpu != "" { // first, because cgroup v2 has no controllers if both are mounted
-		return cgroup{cpu: cpu, memory: dir("memory"), v1: true}, nil
+		return cgroup{cpu: cpu, memory: dir("memory"), quota: dir("cpu"), pids: dir("pids"), v1: true}, nil
 	}
 	if both := dir(""); both != "" {
-		return cgroup{cpu: both, memory: both}, nil
+		return cgroup{cpu: both, memory: both, quota: both, pids: both}, nil
 	}
 	return cgroup{}, fmt.Errorf("find the container's cgroup: %w", fs.ErrNotExist)
 }

@@ -36,6 +36,7 @@ type Recorder struct {
 	// synchronized clocks take their samples together.
 	started, epoch time.Time
 	wake           chan struct{}
+	disks          disks
 
 	mu       sync.Mutex
 	mounts   []*mountinfo.Info
@@ -53,6 +54,10 @@ type task struct {
 	series         series
 	// The readings that CPU has kept, at least a second apart.
 	older, newer reading
+	// denials are those of the last call of Shortages, and survived is set if that has found a new kill.
+	denials  denials
+	survived bool
+	mounts   []mount
 }
 
 // New returns a recorder. proc is the mount point of procfs.
@@ -86,6 +91,7 @@ func (r *Recorder) Track(c tasklife.Container) {
 	r.tasks[c.TaskID] = &task{Container: c, cgroup: group, previous: first, last: first, series: series{newest: r.step()}}
 	if c.Started.Before(r.started) {
 		r.adopted[c.ServiceID] = true
+		r.tasks[c.TaskID].denials = group.readDenials(c) // their time is unknown
 	}
 	tick.Wake(r.wake)
 }

@@ -195,10 +195,11 @@ function linesOf({ services, levelOf, edges, refusals = [] }: Source, boxOf: Map
     if (from !== to) lines.set(`${from} ${to}`, line)
     return line
   }
+  const withRequests = new Set(edges.filter(e => e.requests).map(e => `${e.from} ${e.to}`))
   for (const e of edges.filter(e => boxOf.has(e.to))) {
     const line = between(box(e.from), box(e.to))
     line.open += e.open ?? 0
-    line.rate += e.rate ?? 0
+    if (e.requests || !withRequests.has(`${e.from} ${e.to}`)) line.rate += e.rate ?? 0 // their connections would count them twice
     line.failures += e.failures ?? 0
     if (e.failures && troubled.has(e.to)) line.alarm = true
     if (e.requests) line.p95 = Math.max(line.p95 ?? 0, e.requests.P95)

@@ -53,7 +53,7 @@ function Traffic({ title, edges, end }: { title: string; edges: Edge[]; end: (e:
               {e.port ? `, port ${e.port}` : ""}
             </span>
             <span>
-              {rate(e.rate ?? 0)}, {e.requests ? `p95 ${latency(e.requests.P95)}` : `${e.open ?? 0} open`}
+              {rate(e.rate ?? 0)}, {detailOf(e)}
               {e.failures ? <span class={alarmOf(e)}>, {rate(e.failures)} fail</span> : ""}
             </span>
           </li>
@@ -82,4 +82,10 @@ function TaskList({ service }: { service: Service }) {
       {current.length > shown && <li>and {count(current.length - shown, "more task")}</li>}
     </ul>
   )
+}
+
+/** detailOf returns what follows the rate of an edge. The load balancer counts requests without their latency. */
+function detailOf(e: Edge): string {
+  if (!e.requests) return `${e.open ?? 0} open`
+  return e.requests.P95 ? `p95 ${latency(e.requests.P95)}` : "requests"
 }

@@ -1,0 +1,50 @@
+package responses
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/web/attempts"
+	"github.com/meshd/meshd/orchestrator/protocol"
+)
+
+func TestCountsByWayAndCaller(t *testing.T) {
+	front := netip.MustParseAddr("10.0.1.3")
+	port, vip := ipvs.Key{Port: 8080, Protocol: ipvs.TCP}, ipvs.Key{VNI: 7, VIP: netip.MustParseAddr("10.0.1.2")}
+	waiting := []ebpf.Responses{
+		{Key: port, Name: "front", Group: 1, Succeeded: 30, Failed: 1},
+		{Key: port, Name: "front", Group: 2, Failed: 20, Rejected: 4},
+		{Key: vip, Name: "app", Client: front, Succeeded: 5, Redirected: 2},
+	}
+	c := New(Config{
+		Take: func() (all []ebpf.Responses, _ error) {
+			all, waiting = waiting, nil
+			return all, nil
+		},
+		Networks: func() []protocol.Network {
+			return []protocol.Network{{
+				VNI: 7, Services: []protocol.Service{{ID: "f", Name: "front"}},
+				Endpoints: []protocol.Endpoint{{ServiceID: "f", Addrs: []netip.Addr{front}}},
+			}}
+		},
+	})
+	text, _ := c.Metrics(t.Context())
+	for _, line := range []string{
+		`{service="front",caller="",host=":8080",path="",estimated="true",result="failed"} 21`,
+		`{service="app",caller="front",host="",path="",estimated="true",result="succeeded"} 7`,
+	} {
+		if !strings.Contains(string(text), line) {
+			t.Errorf("want %s in\n%s", line, text)
+		}
+	}
+	want := attempts.Counts{Total: 55, Failed: 21, Succeeded: 30, Rejected: 4, Others: 31, OthersFailed: 1}
+	if got := c.Attempts()[port]; got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if again, samples := c.Attempts(), c.Samples(); len(again) > 0 || len(samples) != 2 {
+		t.Errorf("got %v and %v, want no further attempts and two samples", again, samples)
+	}
+}
