@@ -1,6 +1,6 @@
 # The benchmarks. docs/benchmarks.md has their methods and figures.
 
-.PHONY: bench bench-net bench-policy bench-encryption bench-failover bench-steady bench-swarm bench-deploy bench-volumes bench-http bench-dns bench-scale bench-compose
+.PHONY: bench bench-net bench-policy bench-responses bench-encryption bench-failover bench-steady bench-swarm bench-deploy bench-volumes bench-http bench-dns bench-scale bench-compose
 
 # bench, bench-net and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
 BASE ?= $(shell cat test/last-release)
@@ -20,6 +20,9 @@ bench-connections: setup build engine ## a million connections against DNAT, and
 
 bench-policy: setup build ## 10,000 rules against none
 	go run ./test/bench -rounds 80 policy
+
+bench-responses: setup build ## the cost of counting responses of HTTP
+	go run ./test/bench -rounds 400 responses
 
 # With this machine's WireGuard, then with that of a kernel in a virtual machine.
 bench-encryption: setup build bin/vm ## an encrypted network against plain WireGuard

@@ -27,6 +27,7 @@
 //	                taken over
 //	bench primary   from the promotion of a database to the first write, against
 //	                HAProxy; and pgbench through its name, against its address
+//	bench responses round trips that are counted as responses of HTTP, against others
 //	bench scale     the managers' memory and processor time in test/bench/scale, against
 //	                the base; further arguments go to that program
 //	bench sleep     a wake against docker start, a step in load, and the cost of
@@ -129,12 +130,13 @@ func run(ctx context.Context) error {
 		"connections": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchConnections(ctx, l, options, *figures) }},
 		"devices":     {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchDevices(ctx, l, options) }},
 		"primary":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchPrimary(ctx, l, options) }},
+		"responses":   {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchResponses(ctx, l, options) }},
 		"sleep":       {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchSleep(ctx, l, options, *figures) }},
 		"volumes":     {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
 	}[flag.Arg(0)]
 	if !ok {
 		return errors.New("name a benchmark: address, steady, connections, create, deploy, devices, net, policy, encryption, failover, " +
-			"primary, scale, sleep, swarm, turnover or volumes")
+			"primary, responses, scale, sleep, swarm, turnover or volumes")
 	}
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)

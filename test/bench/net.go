@@ -58,6 +58,8 @@ type way struct {
 	pid    int    // process of the client's container; 0 for the node itself
 	netns  string // network namespace of the client on its node, if it is in no container
 	target string
+	// message is what a round trip carries, if not one byte.
+	message string
 	// goal is the ratio to the first of against that meshd aims at, or zero if there is none.
 	goal float64
 	// against names the paths to which this one is compared.

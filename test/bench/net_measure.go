@@ -44,8 +44,11 @@ func (b *netBench) once(w way, m mode) (float64, error) {
 	if w.netns != "" {
 		args = inNetns(w.netns, b.sample)
 	}
-	args = append(args, "bench-client", "-mode", m.name, "-streams", strconv.Itoa(m.streams), "-for", b.duration.String(), w.target)
-	args = slices.Concat(b.launcher, args)
+	args = append(args, "bench-client", "-mode", m.name, "-streams", strconv.Itoa(m.streams), "-for", b.duration.String())
+	if w.message != "" {
+		args = append(args, "-message", w.message)
+	}
+	args = slices.Concat(b.launcher, args, []string{w.target})
 	cmd := exec.Command(args[0], args[1:]...)
 	var out, complaint bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &complaint

@@ -97,14 +97,15 @@ func benchClient(ctx context.Context, args []string) error {
 	mode := flags.String("mode", "stream", "stream, download, echo, connect or lookup")
 	last := flags.Duration("for", time.Second, "duration")
 	streams := flags.Int("streams", 1, "number of concurrent streams")
+	message := flags.String("message", ".", "what echo sends")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	run, ok := map[string]func(context.Context, string, time.Time) (int, error){
-		"stream": streamFor, "download": downloadFor, "echo": echoFor, "connect": connectFor, "lookup": lookupFor,
+		"stream": streamFor, "download": downloadFor, "echo": echoed(*message).echoFor, "connect": connectFor, "lookup": lookupFor,
 	}[*mode]
 	if flags.NArg() != 1 || !ok || *streams < 1 {
-		return errors.New("usage: sample bench-client [-mode stream|download|echo|connect|lookup] [-streams N] [-for D] HOST:PORT|NAME")
+		return errors.New("usage: sample bench-client [-mode stream|download|echo|connect|lookup] [OPTIONS] HOST:PORT|NAME")
 	}
 	start := time.Now()
 	var done atomic.Int64
@@ -179,18 +180,21 @@ func downloadFor(ctx context.Context, address string, end time.Time) (bytes int,
 	return bytes, nil
 }
 
-func echoFor(ctx context.Context, address string, end time.Time) (trips int, err error) {
+// echoed is the message of a round trip.
+type echoed string
+
+func (e echoed) echoFor(ctx context.Context, address string, end time.Time) (trips int, err error) {
 	conn, err := benchDial(ctx, address, benchEcho)
 	if err != nil {
 		return 0, err
 	}
 	defer conn.Close()
-	one := make([]byte, 1)
+	message := []byte(e)
 	for ; time.Now().Before(end); trips++ {
-		if _, err := conn.Write(one); err != nil {
+		if _, err := conn.Write(message); err != nil {
 			return 0, err
 		}
-		if _, err := io.ReadFull(conn, one); err != nil {
+		if _, err := io.ReadFull(conn, message); err != nil {
 			return 0, err
 		}
 	}

@@ -30,7 +30,7 @@ func TestBench(t *testing.T) {
 		}
 	}
 	for name, run := range map[string]func(context.Context, string, time.Time) (int, error){
-		"stream": streamFor, "echo": echoFor, "connect": connectFor,
+		"stream": streamFor, "echo": echoed(".").echoFor, "connect": connectFor,
 	} {
 		if n, err := run(t.Context(), addr, time.Now().Add(50*time.Millisecond)); err != nil || n == 0 {
 			t.Errorf("%s: %d, %v", name, n, err)

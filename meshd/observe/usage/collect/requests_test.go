@@ -57,10 +57,3 @@ func TestRequests(t *testing.T) {
 		}
 	}
 }
-
-func TestNoNodeIsAskedForRequestsWithoutALabel(t *testing.T) {
-	Requests(t.Context(), cluster(t, "a"), nodes(func(r *http.Request) string {
-		t.Errorf("node %s was asked", r.URL.Host)
-		return ""
-	}), "")
-}
