@@ -104,7 +104,9 @@ func (w *worker) setClaim(c protocol.Claim) {
 	known := c == w.claim && c == w.task.Claim
 	w.claim = c
 	w.mu.Unlock()
-	if w.agent.cluster.setFailing(w.id, !c.Passes) {
+	// Without a session, the node would not hear that another task has taken over.
+	deposed := c.Failure != "" && c.Failure != claim.NoResponse && !w.agent.Connected()
+	if w.agent.cluster.setFailing(w.id, !c.Passes || deposed) {
 		w.agent.updateView()
 	}
 	if !known {

@@ -28,6 +28,9 @@ const (
 	textPause = 30 * time.Second
 )
 
+// NoResponse is the failure of a task whose checks have had no result.
+const NoResponse = "no response"
+
 // Checker runs checks in containers.
 type Checker interface {
 	// CheckPrimary returns why a container fails a check, or "" if it passes. An error means that the check has no result.
@@ -62,7 +65,7 @@ func Watch(ctx context.Context, checker Checker, t Task) {
 			misses, failures, answered = 0, failures+1, time.Now()
 			next.Passes = t.Last.Passes && next.Check == t.Last.Check && (failures < maxFailures || time.Since(passed) < maxFailing)
 		case misses >= maxMisses && time.Since(answered) >= maxSilence:
-			next.Passes, next.Failure = t.Last.Passes && (errdefs.IsUnavailable(err) || time.Since(answered) < maxDoubt), "no response"
+			next.Passes, next.Failure = t.Last.Passes && (errdefs.IsUnavailable(err) || time.Since(answered) < maxDoubt), NoResponse
 		default:
 			next = t.Last
 		}

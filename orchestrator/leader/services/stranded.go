@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // A node that is down may only be cut off for a moment, and its tasks then still run. So they are not shut down but stranded: their slots
@@ -68,8 +69,7 @@ func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decisi
 	returned := placement.Reached(e.nodes[t.NodeID])
 	switch {
 	case slices.ContainsFunc(newer, func(o *store.Task) bool {
-		ready := tasklife.Serves(o) || tasklife.Started(o) && (!t.Reachable || tasklife.IsJob(e.service.Spec.Mode))
-		return ready && tasklife.Before(o.DesiredState, swarm.TaskStateShutdown)
+		return e.succeeds(o, t) && tasklife.Before(o.DesiredState, swarm.TaskStateShutdown)
 	}):
 	case t.Status.State == swarm.TaskStateComplete && (tasklife.IsJob(e.service.Spec.Mode) || e.runsOnce()) && e.isCurrent(t):
 		return append(s.withdraw(newer), e.shutDown(t)) // the work is done
@@ -78,7 +78,7 @@ func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decisi
 		return append(s.withdraw(newer), e.resume(s, t, d)...)
 	case returned: // newer tasks are now those of an update
 		return e.resume(s, t, d)
-	case !slices.ContainsFunc(s.wanted, func(o *store.Task) bool { return tasklife.In(o, tasklife.Standby) && tasklife.Placed(o) }):
+	case e.isNeededPrimary(t), !slices.ContainsFunc(s.wanted, isPlacedStandby):
 		s.stranded = true
 		if tasklife.In(t, tasklife.Returning) || t.Reachable != e.isReachable(t) {
 			return []*store.Task{e.strand(t)}
@@ -86,6 +86,23 @@ func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decisi
 		return nil
 	}
 	return []*store.Task{e.shutDown(t)}
+}
+
+func isPlacedStandby(t *store.Task) bool {
+	return tasklife.In(t, tasklife.Standby) && tasklife.Placed(t)
+}
+
+// succeeds reports whether a newer task has come so far that a stranded one must end. The two never take writes to the same files.
+func (e *evictor) succeeds(newer, t *store.Task) bool {
+	if !t.Reachable || tasklife.IsJob(e.service.Spec.Mode) || len(volumes.Exclusive(&e.service.Spec)) > 0 {
+		return tasklife.Started(newer)
+	}
+	return tasklife.Serves(newer) && !e.isNeededPrimary(t)
+}
+
+// isNeededPrimary reports whether a stranded task is a primary that still serves. Its database elects no other, since it sees no fault.
+func (e *evictor) isNeededPrimary(t *store.Task) bool {
+	return t.ID == e.service.Primary.Task && e.isReachable(t)
 }
 
 // withdraw takes the given tasks out of the slot, and returns those that were wanted with their new desired state.

@@ -7,6 +7,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/primary"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -71,6 +73,31 @@ func TestSuccessorEndsStrandedTask(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPrimaryWithoutDaemon(t *testing.T) {
+	const check = "http://:8008/primary"
+	runCluster(t, func(cl *testCluster) {
+		defer cl.startScheduler()()
+		claim := func(id string) {
+			next := *cl.tasks(func(t *store.Task) bool { return t.ID == id })[0]
+			next.Claim = protocol.Claim{Passes: true, Check: primary.Sum(check)}
+			cl.do(func(tx *store.Tx) { tx.Update(&next) })
+			cl.advance(time.Minute)
+		}
+		cl.nodes(2)
+		cl.createService(replicas(1), func(s *swarm.ServiceSpec) { s.Labels = map[string]string{label.Primary: check} })
+		cl.advance(time.Second)
+		old := cl.tasks(running)[0]
+		claim(old.ID)
+		cl.node(old.NodeID, func(n *store.Node) { n.Status.State, n.Responds = swarm.NodeStateDown, true })
+		cl.advance(time.Minute)
+		cl.expect(1, "successor", running)
+		cl.expect(1, "that keeps its traffic", func(t *store.Task) bool { return t.ID == cl.service().Primary.Task && tasklife.KeepsTraffic(t) })
+		claim(cl.tasks(running)[0].ID)
+		cl.expect(0, "stranded", stranded)
+		cl.expect(1, "new primary", func(t *store.Task) bool { return t.ID == cl.service().Primary.Task && t.ID != old.ID })
+	})
 }
 
 // A successor that is still pulling its image has not started.

@@ -45,8 +45,8 @@ func TestPrimary(t *testing.T) {
 		direct := e.waiting(map[string][]string{"its own address": e.from("node1", fmt.Sprintf("%d.db", now))})
 		waiting := e.waiting(e.ways)
 		e.only(0)
+		e.leadsTo(0) // the primary first keeps its clients for some seconds
 		e.areReset(waiting)
-		e.leadsTo(0)
 		c.refused(c.meshctl("node1", "service", "exec", "db", "true"), "has no primary")
 		c.typed("docker service update --update-monitor 1ms db | grep -m 10 -c 'no task passes' | grep -x 10") // it keeps waiting
 		e.only(next)
