@@ -414,7 +414,7 @@ func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
 			Dirs: func() []string { return append(d.runner.EngineDirs(), cfg.StateDir) }, Statfs: unix.Statfs, API: d.users.Look,
 			Ping: d.runner.Engine.Ping, Vitals: d.proxy.Vitals, Maps: d.observer.Maps, Tables: d.observer.Tables,
 			Dataplane: d.data, Certificate: n.Keeper, Manager: n.Manager != nil,
-			Machine:   n.Conditions,
+			Machine: n.Conditions, Peers: n.Liveness.Peers(),
 			Intruders: n.Agent.Intruders, ReplacedDirectories: n.Agent.ReplacedDirectories,
 			Largest: d.runner.Largest,
 			View:    d.data.View, Traffic: d.edge.Traffic, Lookups: d.resolver.Forwarded,

@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/problems"
 	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/meshd/report"
@@ -47,6 +48,9 @@ type machine struct {
 	outcomes               []ebpf.Outcome // of each look
 	findings               []report.Finding
 	lookups, failedLookups int64
+	shortages              map[string]recorder.Shortages
+	// suspected, unreached and givenUp are about n2.
+	suspected, unreached, givenUp bool
 }
 
 // cluster has a node's monitor, a store and the leader's list, in virtual time.
@@ -96,9 +100,10 @@ func (c *cluster) restart() {
 	ctx, stop := context.WithCancel(c.Context())
 	c.stop = stop
 	go Run(ctx, Sources{
-		Dataplane: c, Certificate: c, Manager: true,
-		Dirs: func() []string { return []string{"/data"} },
-		Ping: func(context.Context) error { return c.get().engine },
+		Dataplane: c, Certificate: c, Manager: true, Peers: c,
+		Shortages: func() map[string]recorder.Shortages { return c.get().shortages },
+		Dirs:      func() []string { return []string{"/data"} },
+		Ping:      func(context.Context) error { return c.get().engine },
 		Largest: func(ctx context.Context, _ string) store.Condition {
 			tick.Sleep(ctx, time.Minute)
 			return c.get().largest
@@ -146,6 +151,17 @@ func (c *cluster) RenewAt() time.Time                  { return c.get().renewAt 
 func (c *cluster) NotAfter() time.Time                 { return c.RenewAt().Add(time.Hour) }
 func (c *cluster) ProxyIdle() bool                     { return false }
 func (c *cluster) Behind() (map[string]uint64, string) { return c.get().behind, "" }
+
+func (c *cluster) Doubted() map[string]bool           { return nil }
+func (c *cluster) GivenUp(string) bool                { return c.get().givenUp }
+func (c *cluster) Reach(context.Context, string) bool { return !c.get().unreached }
+
+func (c *cluster) Down() map[string]bool {
+	if c.get().suspected {
+		return map[string]bool{"n2": true}
+	}
+	return nil
+}
 
 func (c *cluster) AppliedRevisions() (map[string]uint64, <-chan struct{}) {
 	return nil, make(chan struct{})

@@ -56,6 +56,8 @@ type Sources struct {
 	API func(context.Context) error
 	// Machine returns the conditions of the node's identity and address. It is optional.
 	Machine func(context.Context) []store.Condition
+	// Peers says which other nodes respond. It is optional.
+	Peers Peers
 	// Intruders is that of agent.Agent. It is optional.
 	Intruders func(context.Context) (map[string]agent.Intruder, error)
 	// ReplacedDirectories is that of agent.Agent. It is optional.
@@ -94,8 +96,10 @@ type monitor struct {
 	balanced, answered ways
 	// shortages has the time when each was last seen.
 	shortages map[shortage]time.Time
-	lookups   lookups
-	stamp     string // at the last checkup
+	// silent has the other nodes that did not respond at the previous look.
+	silent  []string
+	lookups lookups
+	stamp   string // at the last checkup
 
 	search    search
 	searching <-chan search // nil unless a search is under way
@@ -118,6 +122,7 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 	m.lookAtProxy(ctx)
 	m.lookAtConnections()
 	m.lookAtLookups()
+	m.lookAtLinks(ctx)
 	m.lookWithDoctor()
 	m.lookAtDisks()
 	m.lookForLargest(ctx)

@@ -35,6 +35,7 @@ func nodeConditions() Judge {
 }
 
 func findConditions(c *Case, _ string) {
+	judgeLinks(c)
 	judged := map[store.Condition]bool{}
 	for _, reported := range c.AllConditions() {
 		n := c.Node(reported.NodeID)

@@ -49,7 +49,8 @@ func (sc *serviceCase) lostMembers() (nodesDown []string) {
 		return nil
 	}
 	for _, t := range sc.TasksOfService(sc.service.ID) {
-		if n := sc.Node(t.NodeID); tasklife.In(t, tasklife.Stranded) && !withdrawn(n) && !placement.Reached(n) {
+		lost := tasklife.In(t, tasklife.Stranded|tasklife.GivenUp) && !tasklife.Ended(t)
+		if n := sc.Node(t.NodeID); lost && !withdrawn(n) && !placement.Reached(n) {
 			nodesDown = append(nodesDown, NodeDown(n.ID))
 		}
 	}

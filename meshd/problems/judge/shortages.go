@@ -51,7 +51,7 @@ func conditionOfTask(s *store.Service, n *store.Node, is store.Condition) (f Fin
 	f.Cause = fmt.Sprintf("service %s runs on node %s, but %s", s.Spec.Name, OfNode(n).Name, shortageText(is))
 	switch {
 	case is.Type == store.MountFull:
-		f.For, f.Brief, f.CausedBy = twoLooks, s.Spec.Name+" cannot write to "+is.Name, []string{NodeDown(n.ID)}
+		f.For, f.Brief, f.CausedBy = twoLooks, s.Spec.Name+" cannot write to "+is.Name, []string{NodeDown(n.ID), DiskFull(n.ID)}
 		f.Advice = fmt.Sprintf("make room there, or enlarge the disk. `docker service inspect --pretty %s` shows what is mounted", s.Spec.Name)
 	case is.Total > 0:
 		f.Advice = fmt.Sprintf("give it more: `docker service update --limit-memory SIZE %s`. Or let it start fewer workers", s.Spec.Name)

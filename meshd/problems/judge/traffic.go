@@ -28,7 +28,7 @@ func conditionOfWay(c *Case, s *store.Service, node string, is store.Condition) 
 	for _, t := range c.TasksOfService(s.ID) {
 		starts = starts || t.Status.State == swarm.TaskStateStarting && tasklife.Wanted(t) && c.Passed(t.UpdatedAt.Add(usualStart))
 		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
-			runs, f.CausedBy = true, append(f.CausedBy, NodeDown(t.NodeID), EngineSilent(t.NodeID))
+			runs, f.CausedBy = true, append(f.CausedBy, NodeDown(t.NodeID), EngineSilent(t.NodeID), linkBroken(t.NodeID))
 		}
 	}
 	switch {

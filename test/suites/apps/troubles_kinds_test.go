@@ -110,7 +110,14 @@ var troubles = []trouble{
 		return s.set(plainStore, "--health-cmd false --health-interval 5s --health-start-period 1h", "--no-healthcheck")
 	}},
 	{"link: none between node3 and", func(s *shop) (string, func()) {
-		return s.drop(nodes[1:2], "ip daddr "+s.nodes["node3"].Address+" drop; ip daddr != 198.18.0.0/15")
+		broken, repair := s.drop(nodes[1:2], "ip daddr "+s.nodes["node3"].Address+" drop; ip daddr != 198.18.0.0/15")
+		s.require("a problem names the link", func(context.Context) error {
+			if named := s.named(); !strings.HasPrefix(cmp.Or(named["node2"], named["node3"]), "link_broken") {
+				return fmt.Errorf("the problems are %q", named)
+			}
+			return nil
+		})
+		return broken, repair
 	}},
 	{"node: power cut of", func(s *shop) (string, func()) {
 		node := pick(s.rng, nodes[1:])
