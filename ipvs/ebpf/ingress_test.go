@@ -157,6 +157,12 @@ func TestIngressFragments(t *testing.T) {
 	delivered(t, "first", r.underlay(first), underlay, client, task)
 	later := frame{proto: 17, src: ap("198.51.100.7:0"), dst: ap(nodeA + ":0"), id: 9, offset: 72, payload: []byte("the rest")}
 	delivered(t, "later", r.underlay(later), underlay, "198.51.100.7:0", "10.255.0.2:0")
+
+	first.dst = ap(nodeA + ":5353") // the identifier has come round, for a socket of the node
+	r.underlay(first)
+	if got := r.underlay(later); got.dst.Addr() != later.dst.Addr() {
+		t.Errorf("a fragment of another datagram has gone to %v", got.dst)
+	}
 }
 
 // A client connects from one source port through two entry nodes to the same task. The task's node

@@ -16,6 +16,22 @@ __noinline int remember_first(__u32 vni, __u32 outside)
 	return 0;
 }
 
+/*
+ * forget_first removes the ports of an earlier packet with the identifier of s->p, a first fragment that is not ours. Otherwise the
+ * following fragments would go to that packet's backend. Verified by itself, see choose.
+ */
+__noinline int forget_first(__u32 vni)
+{
+	struct scratch *s = get_scratch();
+	struct fragment_key k;
+
+	if (!s)
+		return 0;
+	fragment_of(&k, &s->p, vni);
+	bpf_map_delete_elem(&fragments, &k);
+	return 0;
+}
+
 /* remember stores the ports of a first fragment, which counts for the source from. The following ones do not contain them. */
 static __always_inline void remember(struct scratch *s, __u32 vni, const struct mesh_addr *from, int outside)
 {

@@ -336,7 +336,7 @@ static __always_inline int unpublished(struct __sk_buff *skb, const int l3)
 		return unpublished6(skb, l3);
 	if (skb->protocol != bpf_htons(ETH_P_IP))
 		return 1;
-	if ((void *)(ports + 1) > end || ip->ihl != 5 || ip->frag_off & bpf_htons(FRAGMENT_OFFSET))
+	if ((void *)(ports + 1) > end || ip->ihl != 5 || ip->frag_off & bpf_htons(FRAGMENT_OFFSET | FRAGMENT_MORE))
 		return 0;
 	if (ip->protocol != IPPROTO_TCP && ip->protocol != IPPROTO_UDP)
 		return ip->protocol != IPPROTO_ICMP;
@@ -364,8 +364,11 @@ static __always_inline int from_node(struct __sk_buff *skb, __u16 from, enum mes
 		return verdict;
 	if (!has_ports(&s->p))
 		return forward(skb, hook);
-	if (s->p.unknown || !is_published(s->p.dport, s->p.proto) || !(is_node_addr(&s->p.dst, from) || to_loopback(&s->p, from)))
+	if (s->p.unknown || !is_published(s->p.dport, s->p.proto) || !(is_node_addr(&s->p.dst, from) || to_loopback(&s->p, from))) {
+		if (s->p.first)
+			forget_first(0);
 		return forward(skb, hook);
+	}
 	/* The kernel puts fragments together in any order. It sends them to lo in their own, if the first one has asked the filter. */
 	if (!from && s->p.proto == IPPROTO_UDP && n->flags & NODE_ADMIT) {
 		if (s->p.later)

@@ -93,7 +93,7 @@ func (w *world) inbound(r *rand.Rand, v6 int) testCase {
 		tc.limit = redirect
 	case port == renumbered && w.scene.namesPorts:
 		tc.limit = dockerUser
-	case from == "itself" && c.discovery == syscall.IP_PMTUDISC_DO && c.size > smallestMTU,
+	case (from == "itself" || to.IsLoopback()) && c.discovery == syscall.IP_PMTUDISC_DO && c.size > smallestMTU,
 		from != "the client" && from != "itself" && c.udp && c.size > maxTunnelled:
 		tc.limit = mtu
 	}

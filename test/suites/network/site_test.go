@@ -52,6 +52,7 @@ func openHost(t testing.TB, path string) host {
 	t.Cleanup(func() { ns.Close() })
 	h := host{ns: ns}
 	h.sh(t, "sysctl -w net.ipv4.icmp_ratemask=0 net.ipv6.icmp.ratemask=127") // otherwise only some of many refusals are sent
+	h.sh(t, "sysctl -w net.ipv4.ipfrag_max_dist=0")                          // otherwise Linux drops a datagram if many others come between its fragments
 	for i, family := range []string{"-4", "-6"} {
 		fields := strings.Fields(h.sh(t, "ip -o "+family+" address show dev eth0 scope global"))
 		if len(fields) > 3 {
