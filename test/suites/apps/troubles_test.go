@@ -270,6 +270,8 @@ func (s *shop) suffer(step int, k trouble) {
 		if broken == "" && len(named) > 0 {
 			s.t.Fatalf("routine work has opened %q", named)
 		}
+		// If nginx waits in vain, it only closes the connections of clients that give up. The problem is then that of the service behind it.
+		named[plainFront] = cmp.Or(named[plainFront], named[plainApp], named[plainStore])
 		for _, service := range calledServices {
 			since[service] = cmp.Or(since[service], time.Now())
 			switch problem := cmp.Or(named[service], named[broken]); {

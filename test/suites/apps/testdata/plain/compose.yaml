@@ -15,7 +15,7 @@ services:
     <<: *app
     environment: {SAMPLE_NEEDS: "http://store:8080/ /data/order"}
     tmpfs: ["/data:size=2m"]
-    deploy: {placement: {constraints: [node.hostname == node2]}}
+    deploy: {placement: {constraints: [node.role == worker]}}
   store:
     <<: *app
     deploy: {placement: {constraints: [node.hostname == node3]}}
