@@ -40,6 +40,8 @@ type Config struct {
 	Overlay Attacher
 	// Dir stores the data that the engine sends only once. It must last as long as the engine's networks do.
 	Dir string
+	// RequireTask refuses containers without the option mesh.task. The engine chooses their addresses, without knowing the cluster's.
+	RequireTask bool
 	// Confiner, Router and Watcher are optional.
 	Confiner Confiner
 	Router   Router
@@ -200,13 +202,16 @@ func (d *Driver) createNetwork(r createNetworkRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.ChecksPorts = true
+	n.ChecksPorts, n.Open = true, new(false)
 	return struct{}{}, d.store.change(func(s *saved) { s.Networks[r.NetworkID] = n })
 }
 
 func (d *Driver) deleteNetwork(r createNetworkRequest) (any, error) {
 	return struct{}{}, d.store.change(func(s *saved) { delete(s.Networks, r.NetworkID) })
 }
+
+var errNoTask = errors.New("this container was not created through meshd, so it would get an address that the cluster has given away: " +
+	`run "meshctl setup --docker-socket", or set DOCKER_HOST=unix:///run/meshd/meshd.sock, and create it again`)
 
 func (d *Driver) createEndpoint(r endpointRequest) (any, error) {
 	n, ok := d.store.network(r.NetworkID)
@@ -216,6 +221,9 @@ func (d *Driver) createEndpoint(r endpointRequest) (any, error) {
 	a, err := r.endpoint(n)
 	if err != nil {
 		return nil, err
+	}
+	if d.cfg.RequireTask && a.TaskID == "" && !*n.Open {
+		return nil, errNoTask
 	}
 	if err := d.store.change(func(s *saved) { s.Endpoints[a.ID] = a }); err != nil {
 		return nil, err

@@ -58,11 +58,12 @@ func (f *fakeOverlay) all() map[string]overlay.Attachment {
 
 // engine calls a driver as dockerd does.
 type engine struct {
-	t       *testing.T
-	dir     string
-	overlay *fakeOverlay
-	client  http.Client
-	stop    func()
+	t           *testing.T
+	dir         string
+	overlay     *fakeOverlay
+	client      http.Client
+	stop        func()
+	requireTask bool
 }
 
 func newEngine(t *testing.T) *engine {
@@ -79,7 +80,7 @@ func (e *engine) socket() string { return filepath.Join(e.dir, "plugins", "meshd
 
 func (e *engine) start() {
 	e.t.Helper()
-	d, err := New(Config{Socket: e.socket(), Overlay: e.overlay, Dir: filepath.Join(e.dir, "run")})
+	d, err := New(Config{Socket: e.socket(), Overlay: e.overlay, Dir: filepath.Join(e.dir, "run"), RequireTask: e.requireTask})
 	if err != nil {
 		e.t.Fatal(err)
 	}
@@ -131,6 +132,28 @@ const (
 	joinMesh     = `{"NetworkID":"n1","EndpointID":"aaaaaaaaaaaaaaaa","SandboxKey":"/var/run/docker/netns/x","Options":{}}`
 	joinUser     = `{"NetworkID":"n2","EndpointID":"bbbbbbbbbbbbbbbb","SandboxKey":"/var/run/docker/netns/x","Options":{}}`
 )
+
+func TestContainerWithoutTask(t *testing.T) {
+	e := newEngine(t)
+	e.must("NetworkDriver.CreateNetwork", createMesh, nil)
+	e.must("NetworkDriver.CreateNetwork", createUser, nil)
+	e.call("NetworkDriver.CreateEndpoint", endpointUser)
+	e.stop()
+	file := filepath.Join(e.dir, "run", "engine-networks.json")
+	text, err := os.ReadFile(file)
+	if err := errors.Join(err, os.WriteFile(file, []byte(strings.ReplaceAll(string(text), `"Open":false,`, "")), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	e.requireTask = true
+	e.start()
+	for request, want := range map[string]any{
+		endpointUser: nil, endpointMesh: nil, strings.Replace(endpointMesh, `"mesh.task":"task1",`, "", 1): errNoTask.Error(),
+	} {
+		if got := e.call("NetworkDriver.CreateEndpoint", request)["Err"]; got != want {
+			t.Errorf("after an upgrade, %s has the error %v, want %v", request, got, want)
+		}
+	}
+}
 
 // A network may have several subnets, while a container has an address of only one.
 func TestStaticRoutes(t *testing.T) {

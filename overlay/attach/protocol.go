@@ -81,7 +81,10 @@ type network struct {
 	Multicast bool `json:",omitempty"`
 	// ChecksPorts refuses containers whose ports nobody publishes. Networks of earlier versions lack it, so that their containers still start.
 	ChecksPorts bool `json:",omitempty"`
-	Gateways    []netip.Addr
+	// Open exempts the network from Config.RequireTask, because an earlier version has let such a container in. It is nil in the files
+	// of those versions.
+	Open     *bool `json:",omitempty"`
+	Gateways []netip.Addr
 	// Subnets are all subnets of the network. A container has at most one address per IP version.
 	Subnets []netip.Prefix `json:",omitempty"`
 }

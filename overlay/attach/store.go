@@ -52,6 +52,12 @@ func openStore(dir string) (*store, error) {
 	if s.saved.Endpoints == nil {
 		s.saved.Endpoints = map[string]endpoint{}
 	}
+	for id, n := range s.saved.Networks {
+		if n.Open == nil {
+			n.Open = new(len(s.endpoints(func(e endpoint) bool { return e.NetworkID == n.NetworkID && e.TaskID == "" })) > 0)
+			s.saved.Networks[id] = n
+		}
+	}
 	return s, nil
 }
 

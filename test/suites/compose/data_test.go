@@ -67,8 +67,8 @@ volumes: {one: , two: }
 `)
 	s.up().must(t)
 	s.compose("run", "--rm", "-T", "backup").mustFail(t, "no node has all of its data")
-	s.site.run(s.nodes[0].Name, "", s.nodes[0].Engine, "docker", "run", "--rm", "--network", "apart_default", "-p", "8099:80", "localhost/store:1", "true").
-		mustFail(t, "would not be published")
+	s.site.run(s.nodes[0].Name, "", s.nodes[0].Engine, "docker", "run", "--rm", "--network", "apart_default", "localhost/store:1", "true").
+		mustFail(t, "not created through meshd")
 }
 
 // The check passes during the import, as pg_isready does.
