@@ -38,6 +38,8 @@ var (
 	MaxAttachments = nodes.declare("mesh.max-attachments", "=5000", Label{Parser: "protocol"},
 		"Limits standalone containers on the cluster's networks.")
 	SSH      = nodes.declare("mesh.ssh", "=admin@node2.example.com", Label{Valid: validSSH}, "Where `meshctl node upgrade` logs in.")
+	FormerID = nodes.declare("mesh.former-id", "=ID", Label{Valid: validID},
+		"The node's ID in Docker Swarm. Constraints and commands still accept it.")
 	DiskFull = nodes.declare("mesh.disk-full", "=ignore", Label{Check: oneOf("ignore")}, "The node gets tasks despite a full disk.")
 )
 
@@ -73,6 +75,8 @@ var (
 		"Tasks reach these ranges only if `mesh.allow.to` has a range within them (`meshctl policy restrict`).")
 	LogLimit = cluster.declare("mesh.log-limit", "="+DefaultLogLimit, Label{Check: checkLogLimit},
 		"Limits the log of each new task that has no other limit. Also takes `off`.")
+	_ = cluster.declare(FormerID, "=ID", Label{Valid: validID},
+		"The ID of the Docker swarm that was imported. Docker's API shows it as the cluster's.")
 	BackupPassword = cluster.declare("mesh.backup-password", "", Label{Check: oneOf(Saved, Unsaved)},
 		"meshd records here whether a user has the password of the volumes' backups.")
 )

@@ -92,6 +92,11 @@ func validPort(value string) bool {
 
 func validEmail(value string) bool { return strings.Contains(value, "@") }
 
+func validID(value string) bool {
+	valid, _ := regexp.MatchString(`^[0-9A-Za-z]+$`, value)
+	return valid
+}
+
 func validSSH(value string) bool {
 	valid, _ := regexp.MatchString(`^(ssh://[\w:\[][\w.:@\[\]-]*/?|[\w:][\w.:@-]*)$`, value)
 	return valid && !strings.HasSuffix(value, "@")

@@ -103,6 +103,9 @@ func Unsatisfied(cs []Constraint, n *store.Node) int {
 // match reports whether a node satisfies the constraint. value is that of the key.
 func (c *Constraint) match(value string, n *store.Node) bool {
 	switch c.attribute {
+	case "node.id":
+		former := n.FormerID()
+		return (strings.EqualFold(value, c.value) || former != "" && strings.EqualFold(former, c.value)) == c.equal
 	case "node.ip":
 		return c.matchIP(value)
 	case "node.hostname":

@@ -12,7 +12,7 @@ func testNode() *store.Node {
 	n := &store.Node{}
 	n.ID = "abc123"
 	n.Spec.Role = swarm.NodeRoleManager
-	n.Spec.Labels = map[string]string{"zone": "East"}
+	n.Spec.Labels = map[string]string{"zone": "East", "mesh.former-id": "old456"}
 	n.Description.Hostname = "node1"
 	n.Description.Platform = swarm.Platform{OS: "linux", Architecture: "x86_64"}
 	n.Description.Engine.Labels = map[string]string{"disk": "ssd"}
@@ -26,7 +26,7 @@ func TestConstraints(t *testing.T) {
 		expr string
 		want bool
 	}{
-		{"node.id==abc123", true}, {"node.id != abc123", false},
+		{"node.id==abc123", true}, {"node.id != abc123", false}, {"node.id==old456", true}, {"node.id!=old456", false},
 		{"node.hostname == NODE1", true}, {"node.hostname!=node1", false},
 		{"node.role==manager", true}, {"node.role==worker", false}, {"node.role!=worker", true},
 		{"node.labels.zone==east", true}, {"node.labels.zone!=west", true}, {"node.labels.none==x", false},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
@@ -45,6 +46,9 @@ func (o *Node) Why() reasons.Node {
 	}
 	return reasons.NodeFromText(o.Status)
 }
+
+// FormerID returns the ID that the node had in Docker Swarm, or "".
+func (o *Node) FormerID() string { return o.Spec.Labels[label.FormerID] }
 
 // LacksOnlyDaemon reports whether the node is down, but its machine still runs its tasks. o may be nil.
 func (o *Node) LacksOnlyDaemon() bool {

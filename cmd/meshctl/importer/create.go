@@ -11,10 +11,14 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/internal/phrase"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // createObjects creates what the services need, and sets the nodes' labels.
 func (m Mover) createObjects(ctx context.Context, p Plan) error {
+	if err := m.adoptID(ctx); err != nil {
+		return fmt.Errorf("record the ID of the Docker swarm: %w", err)
+	}
 	for _, n := range p.nodes {
 		if err := m.updateNode(ctx, n, p.Services); err != nil {
 			return fmt.Errorf("node %s: %w", n.name(), err)
@@ -47,12 +51,36 @@ func (m Mover) createObjects(ctx context.Context, p Plan) error {
 	return nil
 }
 
+// adoptID lets the cluster show the ID of the Docker swarm. One that has services keeps its own, since tools may know it by that.
+func (m Mover) adoptID(ctx context.Context) error {
+	services, err := m.To.ServiceList(ctx, client.ServiceListOptions{})
+	if err != nil || len(services.Items) > 0 {
+		return err
+	}
+	old, err := m.From.SwarmInspect(ctx, client.SwarmInspectOptions{})
+	if err != nil {
+		return err
+	}
+	now, err := m.To.SwarmInspect(ctx, client.SwarmInspectOptions{})
+	if err != nil || now.Swarm.Spec.Labels[label.FormerID] != "" {
+		return err
+	}
+	next := now.Swarm.Spec
+	next.Labels = map[string]string{label.FormerID: old.Swarm.ID}
+	maps.Copy(next.Labels, now.Swarm.Spec.Labels)
+	_, err = m.To.SwarmUpdate(ctx, client.SwarmUpdateOptions{Version: now.Swarm.Version, Spec: next})
+	return err
+}
+
 // updateNode copies a node's labels and availability to the new cluster, and adds the labels that tie services to their data.
 func (m Mover) updateNode(ctx context.Context, n node, services []Service) error {
 	if n.target == nil {
 		return nil
 	}
 	labels := n.missingLabels()
+	if n.target.Spec.Labels[label.FormerID] == "" {
+		labels[label.FormerID] = n.old.ID
+	}
 	for _, s := range services {
 		for _, on := range s.nodes {
 			if s.label != "" && on.old.ID == n.old.ID && n.target.Spec.Labels[s.label] != "true" {

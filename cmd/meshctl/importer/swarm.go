@@ -41,21 +41,22 @@ func Read(ctx context.Context, api client.APIClient) (Swarm, error) {
 
 // CheckDifferent returns an error unless from and to are managers of two different clusters.
 func CheckDifferent(ctx context.Context, from, to client.APIClient) error {
-	fromID, err := clusterID(ctx, from)
+	fromRoot, err := rootOf(ctx, from)
 	if err != nil {
 		return fmt.Errorf("the Docker swarm to import from: %w", err)
 	}
-	toID, err := clusterID(ctx, to)
+	toRoot, err := rootOf(ctx, to)
 	if err != nil {
 		return fmt.Errorf("the cluster to import to: %w", err)
 	}
-	if fromID == toID {
+	if fromRoot == toRoot {
 		return errors.New("--from points to this cluster itself: name the socket of the Docker Engine (after \"meshctl setup --docker-socket\": unix:///run/docker-engine.sock)")
 	}
 	return nil
 }
 
-func clusterID(ctx context.Context, api client.APIClient) (string, error) {
+// rootOf returns the CA of a cluster. Its ID does not tell it from the swarm that it has begun to import.
+func rootOf(ctx context.Context, api client.APIClient) (string, error) {
 	info, err := api.Info(ctx, client.InfoOptions{})
 	if err != nil {
 		return "", err
@@ -63,7 +64,7 @@ func clusterID(ctx context.Context, api client.APIClient) (string, error) {
 	if s := info.Info.Swarm; !s.ControlAvailable || s.Cluster == nil {
 		return "", fmt.Errorf("%s is no manager of a swarm (state: %s)", info.Info.Name, s.LocalNodeState)
 	}
-	return info.Info.Swarm.Cluster.ID, nil
+	return info.Info.Swarm.Cluster.TLSInfo.TrustRoot, nil
 }
 
 // stackOf returns the stack of an object by its labels, or "".

@@ -39,12 +39,17 @@ func Find[T store.Object](kind, ref string, all []T, name func(T) string) (found
 	return found, fault.NotFound(kind, ref)
 }
 
-// Node finds a node by its ID, its hostname or the beginning of its ID.
+// Node finds a node by its ID, its former ID, its hostname or the beginning of its ID.
 func Node(v *store.View, ref string) (*store.Node, error) {
 	if n := v.Node(ref); n != nil {
 		return n, nil
 	}
-	return Find("node", ref, v.Nodes(), (*store.Node).Hostname)
+	return Find("node", ref, v.Nodes(), func(n *store.Node) string {
+		if ref != "" && n.FormerID() == ref {
+			return ref
+		}
+		return n.Hostname()
+	})
 }
 
 // Service finds a service by its ID, its name or the beginning of its ID.

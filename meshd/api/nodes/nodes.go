@@ -59,7 +59,8 @@ func (h *Handlers) nodeList(w http.ResponseWriter, r *http.Request, c member.Con
 	out := []swarm.Node{}
 	c.Store().View(func(v *store.View) {
 		for _, n := range v.Nodes() {
-			if f.MatchPrefix("id", n.ID) && f.MatchPrefix("name", n.Hostname(), n.Spec.Name) && f.Match("role", string(n.Spec.Role)) &&
+			named := f.MatchPrefix("id", n.ID, n.FormerID()) && f.MatchPrefix("name", n.Hostname(), n.Spec.Name)
+			if named && f.Match("role", string(n.Spec.Role)) &&
 				f.Match("membership", "accepted") && f.MatchLabels("label", n.Description.Engine.Labels) && f.MatchLabels("node.label", n.Spec.Labels) {
 				out = append(out, view.Node(n, leader))
 			}
