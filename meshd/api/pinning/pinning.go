@@ -12,6 +12,7 @@ package pinning
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -41,6 +42,8 @@ import (
 type Pinner struct {
 	// Credentials has the credential helpers for registries. It may be nil.
 	Credentials *credentials.Helpers
+	// Offline keeps Resolve from asking a registry.
+	Offline bool
 
 	node   member.Node
 	engine *engine.Engine
@@ -174,7 +177,7 @@ func (p *Pinner) save(ctx context.Context, c member.Control, o *store.Image) err
 			return fmt.Errorf("keep the image %s: %w", o.Key(), err)
 		}
 	}
-	return store.Transact(ctx, c.Store(), c, func(tx *store.Tx) error {
+	add := func(tx *store.Tx) error {
 		old := tx.Image(o.Key())
 		next := *cmp.Or(old, o)
 		next.Unused, next.Tags = time.Time{}, map[string]store.ImagePin{}
@@ -193,7 +196,11 @@ func (p *Pinner) save(ctx context.Context, c member.Control, o *store.Image) err
 			tx.Update(&next)
 		}
 		return nil
-	})
+	}
+	if err := store.Transact(ctx, c.Store(), c, add); !errors.Is(err, store.ErrExists) {
+		return err
+	}
+	return store.Transact(ctx, c.Store(), c, add) // another request has just created it
 }
 
 func (p *Pinner) protect(ctx context.Context, o *store.Image) error {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -196,6 +197,40 @@ func TestOfflineLookupIsMentionedOnlyIfItMatters(t *testing.T) {
 		notes := apitest.Decode[swarm.ServiceCreateResponse](r.create(r.resolve(tt.name)).Want(201, "local image")).Warnings
 		if got := strings.Contains(fmt.Sprint(notes), offline); got != tt.mentioned {
 			t.Errorf("%s: the notes %q mention the lookup: %t, want %t", title, notes, got, tt.mentioned)
+		}
+	}
+}
+
+// A panel never asks for a digest, and sends back what it has inspected.
+func TestClientWithoutLookups(t *testing.T) {
+	r := newRig(t, missing)
+	r.Engine.Built = map[string]string{"app:1": image("a", "")}
+	var creating sync.WaitGroup
+	for i := range 8 {
+		creating.Go(func() {
+			spec := fmt.Sprintf(`{"Name":"s%d","TaskTemplate":{"ContainerSpec":{"Image":"app:1"}}}`, i)
+			if got := r.Do("POST", "/services/create", spec, "User-Agent", "panel"); got.Status != 201 {
+				t.Errorf("service %d: status %d", i, got.Status)
+			}
+		})
+	}
+	creating.Wait()
+	r.Engine.Built = map[string]string{"app:1": image("b", "")}
+	for _, step := range []struct {
+		change    func(*swarm.ServiceSpec)
+		want      string
+		platforms int
+	}{
+		{func(s *swarm.ServiceSpec) { s.Labels = map[string]string{"a": "b"} }, "app:1@" + digest("a"), 1},
+		{func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }, "app:1@" + digest("b"), 1},
+		{func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Image = "other:1" }, "other:1", 0},
+	} {
+		s := apitest.Decode[swarm.Service](r.Do("GET", "/services/s0", nil))
+		step.change(&s.Spec)
+		r.Do("POST", fmt.Sprint("/services/s0/update?version=", s.Version.Index), s.Spec, "User-Agent", "panel").Want(200, "")
+		got := apitest.Decode[swarm.Service](r.Do("GET", "/services/s0", nil)).Spec.TaskTemplate
+		if platforms := cmp.Or(got.Placement, &swarm.Placement{}).Platforms; got.ContainerSpec.Image != step.want || len(platforms) != step.platforms {
+			t.Errorf("got %s for %v, want %s", got.ContainerSpec.Image, platforms, step.want)
 		}
 	}
 }

@@ -70,6 +70,11 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 		if err := h.checkLocalNetworks(r.Context(), c, &ch.Spec); err != nil {
 			return err
 		}
+		var old *store.Service
+		c.Store().View(func(v *store.View) { old, _ = lookup.Service(v, r.PathValue("id")) }) // the transaction reports an error
+		if old != nil {
+			h.Images.Resolve(r, c, &ch.Spec, &old.Spec)
+		}
 		if notes, err = h.Images.Prepare(r.Context(), c, &ch.Spec); err != nil {
 			return err
 		}

@@ -1,0 +1,96 @@
+package pinning
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/api/engine"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/images/sources"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// goClient matches the user agents of Docker's command and its client for Go. They look up a digest unless their user has turned that off.
+var goClient = regexp.MustCompile(`^(Docker-Client|moby-client|Go-http-client)/`)
+
+// Resolve makes the lookup for a client that never does, such as a panel, and adds the digest to the spec if only the cluster has the
+// image. Otherwise no other node could get it. old is the stored spec, or nil.
+func (p *Pinner) Resolve(r *http.Request, c member.Control, s, old *swarm.ServiceSpec) {
+	ctx := r.Context()
+	if goClient.MatchString(r.UserAgent()) || access.UserOf(ctx).Restricted() {
+		return
+	}
+	if old != nil && !renew(c, &s.TaskTemplate, &old.TaskTemplate) {
+		return
+	}
+	n := sources.Parse(sources.ImageOf(&s.TaskTemplate))
+	if n.Tag == "" || n.Digest != "" || !p.mayBeLocal(ctx, c, n) {
+		return
+	}
+	failed := p.askRegistry(r, n)
+	if failed == nil {
+		return
+	}
+	ch := p.chooseLocal(ctx, c, n, failed)
+	if ch.local == nil {
+		return
+	}
+	n.Digest = ch.local.Digest
+	p.remember(ctx, n, ch)
+	t := &s.TaskTemplate
+	t.ContainerSpec.Image, t.Placement = n.Tagged()+"@"+n.Digest, cmp.Or(t.Placement, &swarm.Placement{})
+	t.Placement.Platforms = sources.Platforms(ch.local)
+}
+
+// renew reports whether an update asks for the newest image of its tag, which scaling must not. It then removes what a client has sent
+// back of the former local image.
+func renew(c member.Control, next, old *swarm.TaskSpec) bool {
+	same := sources.ImageOf(next) == sources.ImageOf(old)
+	if same && next.ForceUpdate == old.ForceUpdate {
+		return false
+	}
+	former := sources.Parse(sources.ImageOf(old))
+	var local *store.Image
+	c.Store().View(func(v *store.View) { local = v.Image(former.Key()) })
+	if local == nil || former.Tag == "" {
+		return true
+	}
+	if same {
+		next.ContainerSpec.Image = former.Tagged()
+	}
+	if p := next.Placement; p != nil && slices.Equal(p.Platforms, sources.Platforms(local)) {
+		p.Platforms = nil
+	}
+	return true
+}
+
+// mayBeLocal spares the usual images the wait for their registry.
+func (p *Pinner) mayBeLocal(ctx context.Context, c member.Control, n sources.Name) (pinned bool) {
+	if own, err := p.inspect(ctx, n.Tagged()); err == nil {
+		if pulled, _ := own.fromRegistry(n.Repository); !pulled {
+			return true
+		}
+	}
+	c.Store().View(func(v *store.View) { pinned = latest(v, n) != nil })
+	return pinned
+}
+
+// askRegistry looks a tag up with the login in a client's request. It returns nil if the registry has it.
+func (p *Pinner) askRegistry(r *http.Request, n sources.Name) *engine.FailedLookup {
+	if p.Offline {
+		return &engine.FailedLookup{Reason: "meshd runs with --prefer-offline-images"}
+	}
+	defer p.engine.ForgetLookup(n.Tagged()) // the client has not asked, and needs no warning
+	ask := wire.WithBody(r.Clone(r.Context()), nil)
+	ask.Method, ask.URL = http.MethodGet, &url.URL{Path: "/distribution/" + n.Tagged() + "/json"}
+	ask.SetPathValue("id", n.Tagged())
+	return p.engine.LookupRenewing(engine.Vetted(ask), p.Credentials.Get).Failed
+}
