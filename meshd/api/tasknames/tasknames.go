@@ -1,5 +1,5 @@
 // Package tasknames lets "docker exec", "inspect", "logs" and "cp" find the task of a Compose project by its ID, or by the name that Compose
-// would give its container. A manager finds it on any node, and a worker finds its own.
+// would give its container. A manager finds it on any node, and a worker finds its own. Commands that would stop nothing are refused.
 //
 // This package is internal to meshd. Other modules should not import it.
 package tasknames
@@ -40,9 +40,10 @@ type Resolver struct {
 
 // match is a container that has the wanted name.
 type match struct {
-	node, id, service string
-	runs              bool
-	created           time.Time
+	node, id         string
+	service, project string
+	runs             bool
+	created          time.Time
 }
 
 // Resolve returns the request for the container of the task that r names, or else r. A container of the engine keeps its name, unless it
@@ -51,17 +52,15 @@ func (t Resolver) Resolve(r *http.Request) (*http.Request, error) {
 	if access.UserOf(r.Context()).Restricted() { // these routes are for admins
 		return r, nil
 	}
+	if err := t.checkHabit(r); err != nil {
+		return nil, err
+	}
 	parts := ofContainer.FindStringSubmatch(r.URL.Path)
 	if parts == nil || containerID.MatchString(parts[1]) && parts[2] != "/logs" { // "docker logs" goes on with the ID that it has inspected
 		return nodes.FollowExec(r), nil
 	}
 	ref, self := parts[1], t.Node.Status()
-	var found []match
-	if c, manager := t.Node.Manager(); manager {
-		c.Store().View(func(v *store.View) { found = inCluster(v, ref) })
-	} else if member.InSwarm(self.State) {
-		found = t.onNode(r.Context(), self.NodeID, ref)
-	}
+	found := t.find(r.Context(), ref)
 	var own engine.Container // the engine also takes a name such as "db" for the beginning of an ID
 	if len(found) == 0 || t.Engine.Get(r.Context(), "/containers/"+url.PathEscape(ref)+"/json", &own) == nil &&
 		own.Name == "/"+ref && own.Config.Labels[label.Reserved] == "" {
@@ -77,6 +76,15 @@ func (t Resolver) Resolve(r *http.Request) (*http.Request, error) {
 		r = nodes.Redirect(r, best.node)
 	}
 	return r, nil
+}
+
+func (t Resolver) find(ctx context.Context, ref string) (found []match) {
+	if c, manager := t.Node.Manager(); manager {
+		c.Store().View(func(v *store.View) { found = inCluster(v, ref) })
+	} else if self := t.Node.Status(); member.InSwarm(self.State) {
+		found = t.onNode(ctx, self.NodeID, ref)
+	}
+	return found
 }
 
 // choose returns the newest container that runs, or else the newest one.
@@ -102,7 +110,8 @@ func inCluster(v *store.View, ref string) (found []match) {
 		for t := range v.EachTaskOfService(s.ID) {
 			c := t.Status.ContainerStatus
 			if c != nil && c.ContainerID != "" && (t.ID == ref || c.ContainerID == ref || !t.Hook() && label.ContainerNameOf(spec.Labels, s.Stack(), t.Slot) == ref) {
-				found = append(found, match{t.NodeID, c.ContainerID, s.Spec.Name, tasklife.Started(t) && !tasklife.Ended(t), t.CreatedAt})
+				runs := tasklife.Started(t) && !tasklife.Ended(t)
+				found = append(found, match{t.NodeID, c.ContainerID, s.Spec.Name, s.Stack(), runs, t.CreatedAt})
 			}
 		}
 	}
@@ -110,17 +119,22 @@ func inCluster(v *store.View, ref string) (found []match) {
 }
 
 func (t Resolver) onNode(ctx context.Context, self, ref string) (found []match) {
-	var all []container.Summary
-	query := url.Values{"all": {"1"}, "filters": {wire.Filters{"label": {label.Compose}}.Encode()}}
-	_ = t.Engine.Get(ctx, "/containers/json?"+query.Encode(), &all) // the request itself reports a failure of the engine
-	for _, c := range all {
+	for _, c := range t.labelled(ctx, label.Compose) {
 		service, rest, _ := strings.Cut(c.Labels["com.docker.swarm.task.name"], ".")
 		number, _, _ := strings.Cut(rest, ".")
 		slot, _ := strconv.Atoi(number) // a global service has none
 		hook := c.Labels[label.OneOff]+c.Labels[label.PreStart] != ""
 		if c.Labels[netopt.Task] == ref || !hook && label.ContainerNameOf(c.Labels, c.Labels[store.StackLabel], slot) == ref {
-			found = append(found, match{self, c.ID, service, c.State == container.StateRunning, time.Unix(c.Created, 0)})
+			runs := c.State == container.StateRunning
+			found = append(found, match{self, c.ID, service, c.Labels[store.StackLabel], runs, time.Unix(c.Created, 0)})
 		}
 	}
 	return found
+}
+
+// labelled returns the engine's containers that have all of some labels.
+func (t Resolver) labelled(ctx context.Context, labels ...string) (all []container.Summary) {
+	query := url.Values{"all": {"1"}, "filters": {wire.Filters{"label": labels}.Encode()}}
+	_ = t.Engine.Get(ctx, "/containers/json?"+query.Encode(), &all) // the request itself reports a failure of the engine
+	return all
 }
