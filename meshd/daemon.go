@@ -316,7 +316,8 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	}
 	web := d.openWeb(cfg)
 	d.driver, err = attach.New(attach.Config{
-		Socket: cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.policy, Confiner: d.resolver.Lookups, Router: d.overlay, Watcher: d.calls, Logger: cfg.Logger,
+		RequireTask: true,
+		Socket:      cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.policy, Confiner: d.resolver.Lookups, Router: d.overlay, Watcher: d.calls, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return path, fmt.Errorf("open the engine's network driver: %w", err)
@@ -356,7 +357,8 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runtime) (*api.Server, error)
 		},
 		Observer: d.observer, Examiner: d, TryContainer: d.TryContainer, HTTPStatus: d.proxy.Status, GossipPort: cfg.ports().Gossip, WireGuardPort: cfg.ports().WireGuard,
 		GivenPorts: cfg.ports().Given, AnyOrigin: cfg.InsecureTCP, AllowNodes: d.firewall.Allow, HTTPCommand: d.proxy.Command, Record: d.record,
-		Reconnect: d.Reconnect, WhySilent: d.WhySilent,
+		Reconnect: d.Reconnect, WhySilent: d.WhySilent, PreferOffline: cfg.PreferOffline,
+		HasDockerSocket: func() bool { return sockets.HasDocker(cfg.Engine) },
 	}), nil
 }
 

@@ -84,8 +84,9 @@ func ServeDockerSocket(args []string) error {
 func (d *DockerSocket) Serve(ctx context.Context, l *net.UnixListener) error {
 	d.lost.Store(time.Now().UnixNano()) // it may be about to start
 	alone := &connListener{Queue: connqueue.New()}
+	node := noDaemon{fixedNode{errNoDaemon}}
 	srv := http.Server{
-		Handler:           api.New(api.Config{Node: noDaemon{fixedNode{errNoDaemon}}, Engine: d.Engine, Logger: d.Logger}),
+		Handler:           api.New(api.Config{Node: node, Custodian: node, Engine: d.Engine, Logger: d.Logger}),
 		ReadHeaderTimeout: time.Minute,
 	}
 	srv.SetKeepAlivesEnabled(false) // the daemon should get the client's next request
@@ -181,3 +182,15 @@ var errNoDaemon = rpc.Errorf(errdefs.ErrUnavailable, "meshd does not run on this
 func (n noDaemon) Status() api.Status {
 	return api.Status{State: swarm.LocalNodeStateError, Error: n.err.Error()}
 }
+
+// ProtectedVolumes implements engine.Custodian. Its error prevents prunes.
+func (n noDaemon) ProtectedVolumes(context.Context, bool) ([]string, error) { return nil, n.err }
+
+// GiveUpVolume implements engine.Custodian.
+func (noDaemon) GiveUpVolume(_ context.Context, _ string, remove func() bool) bool {
+	remove()
+	return false
+}
+
+// DirectoryUser implements engine.Custodian.
+func (noDaemon) DirectoryUser(context.Context, string) string { return "" }

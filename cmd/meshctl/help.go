@@ -23,7 +23,8 @@ Global Options:
 
 Run 'meshctl COMMAND --help' for more information on a command.
 
-The docker client works with the cluster too. Set DOCKER_HOST=` + connect.DefaultHost + "\n"
+The docker client works with the cluster too, after 'meshctl setup --docker-socket'
+or with DOCKER_HOST=` + connect.DefaultHost + "\n"
 
 // groupCommands lists the commands in the help by what people want to do.
 func groupCommands(root *cobra.Command) {

@@ -17,8 +17,8 @@ import (
 )
 
 func setupCommand(dockerCLI command.Cli) *cobra.Command {
-	var o setup.Options
-	var dryRun, yes, undo bool
+	var o machine.Options
+	var undo bool
 	join := client.SwarmJoinOptions{ListenAddr: "0.0.0.0:2377"} // as Docker's swarm join
 	cmd := &cobra.Command{
 		Use:   "setup [OPTIONS]",
@@ -45,17 +45,19 @@ func setupCommand(dockerCLI command.Cli) *cobra.Command {
 				}
 				join.JoinToken = strings.TrimSpace(string(token))
 			}
-			if err := machine.Setup(cmd.Context(), dockerCLI, s, o, dryRun, yes); err != nil || dryRun {
+			o.SocketChosen = cmd.Flags().Changed("docker-socket")
+			if err := machine.Setup(cmd.Context(), dockerCLI, s, o); err != nil || o.DryRun {
 				return err
 			}
 			return machine.Join(cmd.Context(), dockerCLI, join)
 		},
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "Only show what would change")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not ask for a confirmation")
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "Only show what would change")
+	cmd.Flags().BoolVarP(&o.Yes, "yes", "y", false, "Do not ask for a confirmation")
 	cmd.Flags().BoolVar(&undo, "undo", false, "Restore what was there before; with --docker-socket only the engine's socket")
-	cmd.Flags().BoolVar(&o.DockerSocket, "docker-socket", false, "Serve meshd's API at /var/run/docker.sock, so that all programs use it without a setting")
+	cmd.Flags().BoolVar(&o.DockerSocket, "docker-socket", false,
+		"Serve meshd's API at /var/run/docker.sock, so that all programs use it; at a terminal, setup offers this")
 	cmd.Flags().BoolVar(&o.BesideSwarm, "beside-swarm", false, "Let meshd work beside the Docker swarm that this machine is in, on other ports")
 	cmd.Flags().StringSliceVar(&join.RemoteAddrs, "join", nil, "Join the swarm of the manager at this `address` afterwards; needs --token")
 	cmd.Flags().StringVar(&join.JoinToken, "token", "", "Join `token` of that swarm, or \"-\" to read it from standard input")

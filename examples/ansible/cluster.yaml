@@ -6,8 +6,6 @@
     package: meshd.deb
     image: nginxinc/nginx-unprivileged
     first: "{{ groups.managers[0] }}"
-    meshd:
-      DOCKER_HOST: unix:///run/meshd/meshd.sock
   tasks:
     - name: Install the engine, and the libraries of Ansible's modules
       ansible.builtin.apt:
@@ -22,13 +20,12 @@
       throttle: 1
 
     - name: Set the machine up
-      ansible.builtin.command: meshctl setup --yes
+      ansible.builtin.command: meshctl setup --yes --docker-socket
       register: prepared
       changed_when: "'Nothing to change' not in prepared.stdout"
 
     - name: Create the cluster
       community.docker.docker_swarm: {advertise_addr: "{{ ansible_host }}"}
-      environment: "{{ meshd }}"
       when: inventory_hostname == first
       register: cluster
 
@@ -38,7 +35,6 @@
         advertise_addr: "{{ ansible_host }}"
         remote_addrs: ["{{ hostvars[first].ansible_host }}:2377"]
         join_token: "{{ hostvars[first].cluster.swarm_facts.JoinTokens.Manager }}"
-      environment: "{{ meshd }}"
       when: inventory_hostname != first
 
     - name: Copy the stack file
@@ -47,5 +43,5 @@
 
     - name: Deploy the stack
       community.docker.docker_stack: {name: shop, compose: [/root/shop.yaml]}
-      environment: "{{ meshd | combine({'IMAGE': image}) }}"
+      environment: {IMAGE: "{{ image }}"}
       run_once: true

@@ -96,6 +96,10 @@ type Config struct {
 	HTTPCommand func(context.Context, string, web.Arguments) ([]web.Outcome, error)
 	// Credentials has the credential helpers for registries. It may be nil.
 	Credentials *credentials.Helpers
+	// HasDockerSocket reports whether /var/run/docker.sock leads to meshd. It may be nil.
+	HasDockerSocket func() bool
+	// PreferOffline keeps meshd from asking a registry by itself.
+	PreferOffline bool
 	// StartHolder is needed for builds on networks of the swarm.
 	StartHolder containers.HolderFunc
 	// Images receives the images that clients push. It may be nil.
@@ -161,13 +165,13 @@ func New(c Config) *Server {
 	ch := containers.New(containers.Config{Node: c.Node, Engine: e, StartHolder: c.StartHolder, Log: c.Logger})
 	ports := spec.NodePorts{Gossip: c.GossipPort, WireGuard: c.WireGuardPort, GossipGiven: c.GivenPorts.Gossip, WireGuardGiven: c.GivenPorts.WireGuard}
 	pins := pinning.New(c.Node, e, c.Logger)
-	pins.Credentials = c.Credentials
+	pins.Credentials, pins.Offline = c.Credentials, c.PreferOffline
 	s.stacks = stacks.New(stacks.Config{Node: c.Node, Ports: ports, Route: s.route, Log: c.Logger})
 	proxy := httpproxy.Handlers{Node: c.Node, HTTPStatus: c.HTTPStatus, HTTPCommand: c.HTTPCommand}
 	queue := throttle.NewQueue()
 	s.routes = slices.Concat(
 		s.stacks.Routes(),
-		system.New(system.Config{Node: c.Node, Engine: e, Version: c.Version}).Routes(),
+		system.New(system.Config{Node: c.Node, Engine: e, Version: c.Version, HasDockerSocket: c.HasDockerSocket}).Routes(),
 		(&cluster.Handlers{Node: c.Node, Reconnect: c.Reconnect}).Routes(),
 		(&nodes.Handlers{Node: c.Node, AllowNodes: c.AllowNodes}).Routes(),
 		(&services.Handlers{Node: c.Node, Engine: e, Images: pins, Ports: ports, Queue: queue}).Routes(),

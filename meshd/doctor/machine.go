@@ -226,14 +226,18 @@ func engine(ctx context.Context, c Config) []Finding {
 	case info.inSwarm():
 		out = append(out, problem("engine's swarm", SolveOwnSwarm(socket), OwnSwarm))
 	}
-	return append(out, engineWarnings(info)...)
+	return append(append(out, dockerSocket(socket, info)), engineWarnings(info)...)
 }
 
 func queryEngine(ctx context.Context, socket string, out *engineInfo) error {
+	return askEngine(ctx, socket, "/info", out)
+}
+
+func askEngine(ctx context.Context, socket, path string, out any) error {
 	c := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	}}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://engine/info", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://engine"+path, nil)
 	if err != nil {
 		return err
 	}

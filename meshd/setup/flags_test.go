@@ -73,7 +73,7 @@ func TestPlanBesideSwarm(t *testing.T) {
 	if got := plan(o); !slices.Equal(got, want) {
 		t.Errorf("ran %q, want %q", got, want)
 	}
-	if _, err := Plan(m, Options{DockerSocket: true}); err == nil {
+	if steps, _ := Plan(m, Options{DockerSocket: true}); slices.ContainsFunc(steps, OnlyDockerSocket) {
 		t.Error("the engine would restart and stop the tasks of the Docker swarm")
 	}
 	m.Member, m.Running = true, units

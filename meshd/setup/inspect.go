@@ -54,7 +54,8 @@ func Inspect(ctx context.Context, o Options) (Machine, []doctor.Finding, error) 
 	}
 	_, err = os.Stat(memberFile)
 	m.Member = err == nil
-	m.DockerSwarm, _ = doctor.InOwnSwarm(ctx, engineSocket()) // the doctor reports an unreachable engine
+	m.DockerSwarm, _ = doctor.InOwnSwarm(ctx, engineSocket())  // the doctor reports an unreachable engine
+	m.SocketUsers, _ = doctor.SocketUsers(ctx, engineSocket()) // likewise
 	flags := m.flags(o)
 	c := doctor.Config{Engine: engineSocket(), BesideSwarm: flags.BesideSwarm(), Ports: flags.Ports(), Free: run(ctx, "systemctl", "is-active", "-q", "meshd.service") != nil}
 	var left []doctor.Finding

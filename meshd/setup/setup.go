@@ -51,6 +51,8 @@ type Machine struct {
 	MovedSocket bool
 	// SocketUnit is set if systemd has meshd-docker.socket.
 	SocketUnit bool
+	// SocketUsers names the running containers that have mounted the engine's socket at its usual path.
+	SocketUsers []string
 	// Meshd is the path of the meshd executable.
 	Meshd string
 	// FlagsFile is the content of /etc/default/meshd, or nil if there is none.
@@ -152,12 +154,8 @@ func Plan(m Machine, o Options) ([]Step, error) {
 	if s, ok := closePorts(m); ok {
 		steps = append(steps, s)
 	}
-	if o.DockerSocket && !m.MovedSocket {
-		s, err := dockerSocket(m)
-		if err != nil {
-			return nil, err
-		}
-		steps = append(steps, s)
+	if o.DockerSocket && !m.MovedSocket && m.WhySocketStays() == "" {
+		steps = append(steps, dockerSocket(m))
 	}
 	if missing := without(units, m.Running); len(missing) > 0 {
 		steps = append(steps, Step{
@@ -213,35 +211,4 @@ func withLiveRestore(text []byte) ([]byte, error) {
 		return nil, errors.Join(errors.New(`cannot set "live-restore" here, set it to true by hand and run "systemctl reload docker"`), err)
 	}
 	return out, nil
-}
-
-// dockerSocket returns the step that moves the engine's socket and puts meshd's in its place. The engine has to restart. Containers
-// keep running, because the live-restore step comes first.
-func dockerSocket(m Machine) (Step, error) {
-	if m.DockerSwarm {
-		return Step{}, errors.New("the engine is in a Docker swarm and would stop its containers: run setup without --docker-socket, and again with it when the machine has left that swarm")
-	}
-	if !strings.Contains(m.EngineUnit, "fd://") {
-		return Step{}, errors.New("the engine does not take its socket from systemd (dockerd -H fd://), so it cannot be moved: run setup without --docker-socket, and set DOCKER_HOST=unix:///run/meshd/meshd.sock")
-	}
-	if !m.SocketUnit {
-		return Step{}, errors.New("systemd has no meshd-docker.socket, which the package of meshd contains: install the package, or run setup without --docker-socket")
-	}
-	stop, start := []string{"systemctl", "stop", "docker.socket", "docker.service"}, []string{"systemctl", "start", "docker.socket", "docker.service"}
-	reload, restart := []string{"systemctl", "daemon-reload"}, []string{"systemctl", "try-restart", "meshd.service"}
-	return Step{
-		DockerSocket: true,
-		Title:        "serve meshd's API at /var/run/docker.sock, and restart the engine with its socket at " + EngineSocket,
-		Notes: []string{
-			"members of the group docker will be root on all nodes of the cluster",
-			"containers that mount /var/run/docker.sock have to be restarted afterwards",
-		},
-		Files: []File{
-			{Path: socketDropIn, Content: "[Socket]\nListenStream=\nListenStream=" + EngineSocket + "\nRemoveOnStop=yes\n"},
-			{Path: daemonDropIn, Content: "[Service]\nExecStart=\nExecStart=" + m.Meshd + " --engine unix://" + EngineSocket + " $MESHD_FLAGS\n"},
-		},
-		Run: [][]string{stop, reload, start, {"systemctl", "enable", "--now", "meshd-docker.socket"}, restart},
-		// The engine stops first: "disable" reloads the units, and systemd then no longer removes the socket at EngineSocket.
-		Undo: [][]string{stop, {"systemctl", "disable", "--now", "meshd-docker.socket", "meshd-docker.service"}, reload, start, restart},
-	}, nil
 }

@@ -60,12 +60,12 @@ func TestSocketMovesAfterLiveRestore(t *testing.T) {
 		t.Errorf("steps %+v, error %v", steps, err)
 	}
 	m.EngineUnit = "dockerd -H unix:///var/run/docker.sock"
-	if _, err := Plan(m, Options{DockerSocket: true}); err == nil {
-		t.Error("an engine that opens its socket itself was accepted")
+	if steps, err := Plan(m, Options{DockerSocket: true}); err != nil || len(steps) != 1 || m.WhySocketStays() == "" {
+		t.Errorf("with an engine that opens its socket itself: steps %+v, error %v", steps, err)
 	}
 	m = ready()
 	m.SocketUnit = false
-	if _, err := Plan(m, Options{DockerSocket: true}); err == nil {
+	if steps, err := Plan(m, Options{DockerSocket: true}); err != nil || len(steps) != 0 {
 		t.Error("the engine's socket was moved although nothing can take its place")
 	}
 }

@@ -56,6 +56,9 @@ func runInit(lab, node string, ready *os.File) error {
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, unix.SIGCHLD, unix.SIGTERM)
 	family := &processTable{children: map[string]int{}}
+	if err := family.openDockerSocket(lab, node); err != nil {
+		return err
+	}
 	go family.serve(listener) // ends with the process
 	fmt.Fprintln(ready, "ok")
 	ready.Close()
@@ -97,11 +100,7 @@ func prepareMounts(lab, node string) error {
 	if err := hideNameServers(); err != nil {
 		return err
 	}
-	// Default paths for programs inside the node.
-	if err := os.Symlink(engineSocket(lab, node), "/run/docker.sock"); err != nil {
-		return err
-	}
-	return os.Symlink(meshdSocket(lab, node), filepath.Join(runRoot, "meshd.sock"))
+	return os.Symlink(meshdSocket(lab, node), filepath.Join(runRoot, "meshd.sock")) // the default path inside the node
 }
 
 // hideNameServers gives the node a resolv.conf without servers, because those of the machine
@@ -165,7 +164,7 @@ func (f *processTable) handle(req request) reply {
 	var err error
 	switch req.Op {
 	case "start":
-		err = f.startLocked(req)
+		err = f.startLocked(req, nil)
 	case "signal":
 		err = f.signalLocked(req.Name, unix.Signal(req.Signal))
 	}
@@ -177,8 +176,8 @@ func (f *processTable) handle(req request) reply {
 	return answer
 }
 
-// startLocked starts a daemon unless it is already running.
-func (f *processTable) startLocked(req request) error {
+// startLocked starts a daemon unless it is already running. It gets the files after its standard ones.
+func (f *processTable) startLocked(req request, files []*os.File) error {
 	if _, runs := f.children[req.Name]; runs {
 		return nil
 	}
@@ -197,7 +196,7 @@ func (f *processTable) startLocked(req request) error {
 			return fmt.Errorf("set timer slack: %w", err)
 		}
 		child, err := os.StartProcess(req.Argv[0], req.Argv, &os.ProcAttr{
-			Dir: "/", Env: req.Env, Files: []*os.File{null, log, log}, Sys: &syscall.SysProcAttr{Setsid: true},
+			Dir: "/", Env: req.Env, Files: append([]*os.File{null, log, log}, files...), Sys: &syscall.SysProcAttr{Setsid: true},
 		})
 		if err != nil {
 			return err

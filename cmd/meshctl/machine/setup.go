@@ -24,16 +24,27 @@ import (
 	"github.com/meshd/meshd/meshd/setup"
 )
 
+// Options contains the flags of setup.
+type Options struct {
+	setup.Options
+	DryRun, Yes bool
+	// SocketChosen is set if the user has given a value for DockerSocket.
+	SocketChosen bool
+}
+
 // Setup shows what has to change on this machine, and changes it.
-func Setup(ctx context.Context, dockerCLI command.Cli, s setup.Setup, o setup.Options, dryRun, yes bool) error {
-	machine, findings, err := setup.Inspect(ctx, o)
+func Setup(ctx context.Context, dockerCLI command.Cli, s setup.Setup, o Options) error {
+	machine, findings, err := setup.Inspect(ctx, o.Options)
 	if err != nil {
 		return err
 	}
 	if n := printProblems(dockerCLI.Out(), findings); n > 0 {
 		return cli.StatusError{StatusCode: 1, Status: fmt.Sprintf("%d problems to solve first, nothing was changed", n)}
 	}
-	steps, err := setup.Plan(machine, o)
+	if o.DockerSocket, err = o.chooseSocket(dockerCLI, machine); err != nil {
+		return err
+	}
+	steps, err := setup.Plan(machine, o.Options)
 	if err != nil {
 		return err
 	}
@@ -49,16 +60,37 @@ func Setup(ctx context.Context, dockerCLI command.Cli, s setup.Setup, o setup.Op
 			fmt.Fprintln(out, "  Note:", note)
 		}
 	}
-	if dryRun {
+	if o.DryRun {
 		return nil
 	}
-	if !yes {
+	if !o.Yes {
 		if err := terminal.Confirm(dockerCLI); err != nil {
 			return err
 		}
 	}
 	fmt.Fprintln(out, "Changing:")
 	return s.Apply(ctx, steps)
+}
+
+// chooseSocket reports whether meshd gets Docker's socket. Only a person is asked, so that existing scripts change nothing.
+func (o Options) chooseSocket(dockerCLI command.Cli, m setup.Machine) (bool, error) {
+	offers := !o.SocketChosen && !o.Yes && !o.DryRun && dockerCLI.In().IsTerminal()
+	if m.MovedSocket || !offers && !o.DockerSocket {
+		return false, nil
+	}
+	out := dockerCLI.Out()
+	if why := m.WhySocketStays(); why != "" {
+		fmt.Fprintf(out, "The engine keeps %s, because %s.\n", engineSocket, why)
+		return false, nil
+	}
+	if !offers {
+		return true, nil
+	}
+	fmt.Fprintf(out, "With %s, meshd shows the cluster to docker and to tools for Swarm. No container stops.\n", engineSocket)
+	for _, note := range m.SocketNotes() {
+		fmt.Fprintln(out, "  Note:", note)
+	}
+	return terminal.Offer(dockerCLI, "Give meshd that socket?")
 }
 
 // Join lets the machine join a swarm, or says how to go on.

@@ -8,8 +8,6 @@ import (
 
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/streams"
-
-	"github.com/meshd/meshd/cmd/meshctl/connect"
 )
 
 // JoinCLI corrects the instructions that Docker's `swarm init` and `swarm join-token` print. On a new machine, docker talks to the engine
@@ -34,7 +32,7 @@ Or do all of that from here, over ssh:
 
     meshctl node add %s--package FILE [USER@]HOST
 
-Docker's command only works with DOCKER_HOST=` + connect.DefaultHost + `:
+Docker's command works after 'meshctl setup --docker-socket':
 
     %s
 

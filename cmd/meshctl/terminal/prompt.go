@@ -71,14 +71,29 @@ func Confirm(dockerCLI command.Cli) error {
 	if !dockerCLI.In().IsTerminal() {
 		return errors.New("nobody to ask for a confirmation here: add --yes to go on")
 	}
-	fmt.Fprint(dockerCLI.Out(), "Continue? [y/N] ")
-	answer, err := bufio.NewReader(dockerCLI.In()).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
+	answer, err := ask(dockerCLI, "Continue? [y/N] ")
+	if err != nil || isYes(answer) {
 		return err
 	}
-	switch strings.ToLower(strings.TrimSpace(answer)) {
-	case "y", "yes":
-		return nil
-	}
 	return errors.New("nothing was changed")
+}
+
+// Offer asks a question whose default is yes. The end of the input means no.
+func Offer(dockerCLI command.Cli, question string) (bool, error) {
+	answer, err := ask(dockerCLI, question+" [Y/n] ")
+	return isYes(answer) || answer != "" && strings.TrimSpace(answer) == "", err
+}
+
+func ask(dockerCLI command.Cli, prompt string) (string, error) {
+	fmt.Fprint(dockerCLI.Out(), prompt)
+	answer, err := bufio.NewReader(dockerCLI.In()).ReadString('\n')
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return answer, err
+}
+
+func isYes(answer string) bool {
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes"
 }

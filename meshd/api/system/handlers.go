@@ -17,6 +17,8 @@ type Config struct {
 	Engine *engine.Engine
 	// Version is meshd's own version.
 	Version string
+	// HasDockerSocket reports whether /var/run/docker.sock leads to meshd. It may be nil.
+	HasDockerSocket func() bool
 }
 
 // New returns the handlers.

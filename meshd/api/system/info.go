@@ -10,6 +10,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/api/types/system"
@@ -20,6 +21,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/limits"
@@ -69,10 +71,11 @@ func (h *Handlers) getVersion(w http.ResponseWriter, r *http.Request) error {
 	version["ApiVersion"], version["MinAPIVersion"] = wire.Latest.String(), low.String()
 	components, _ := version["Components"].([]any)
 	version["Components"] = append(components, system.ComponentVersion{
-		Name: "meshd", Version: h.Version,
+		Name: report.Component, Version: h.Version,
 		Details: map[string]string{
 			"ApiVersion": wire.Latest.String(), "MinAPIVersion": low.String(),
 			"Os": runtime.GOOS, "Arch": runtime.GOARCH, "GoVersion": runtime.Version(),
+			report.DockerSocket: strconv.FormatBool(h.HasDockerSocket != nil && h.HasDockerSocket()),
 		},
 	})
 	wire.Reply(w, http.StatusOK, version)

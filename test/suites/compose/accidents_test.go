@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // These are accidents of projects in place, mostly around a take-over.
@@ -16,7 +18,7 @@ func TestAccidents(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, side, side){
 		"plain": testPlainBindMount, "replaced": testReplacedDirectory, "stale": testStaleReturn, "killed": testKilledTakeOver,
 		"redis": testUndeclaredData, "names": testLongNames, "rehearsed": testRehearsal, "neighbour": testNeighbour,
-		"pruned": testPrunedImage, "rebuilt": testRebuiltImage, "pulled": testDownAndUp,
+		"pruned": testPrunedImage, "rebuilt": testRebuiltImage, "pulled": testDownAndUp, "habits": testOldHabits,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -124,6 +126,29 @@ func testKilledTakeOver(t *testing.T, s, old side) {
 	killWhen(`$0 service inspect killed_db >/dev/null 2>&1`)
 	s.wantRows(t, "one")
 	patiently().True(t, "the node removes the original", func() bool { return s.docker("inspect", "killed-db-1-before-meshd").status > 0 })
+}
+
+func testOldHabits(t *testing.T, s, old side) {
+	s.save("compose.yaml", `{services: {db: {`+checkedStore+`, labels: [test=habits-db], volumes: ["data:/data"]}}, volumes: {data: }}`)
+	usual := func(argv ...string) result { return s.site.run(s.machine(), s.dir(), "/var/run/docker.sock", argv...) }
+	compose := need.Path("build/projects/docker-compose")
+	usual(compose, "up", "-d", "--wait").must(t)
+	old.add(t, "one")
+	s.up("--take-over").must(t)
+	before := s.started("db")
+	for _, command := range []string{"stop", "down", "restart"} {
+		usual(compose, command).mustFail(t, `use "meshctl compose"`)
+	}
+	for _, command := range []string{"stop", "kill", "restart", "pause", "rm --force"} {
+		usual(strings.Fields("docker "+command+" habits-db-1")...).mustFail(t, `use "meshctl compose `)
+	}
+	usual("docker", "logs", "habits-db-1").must(t)
+	if rows := usual("docker", "exec", "habits-db-1", "cat", "/data/rows").must(t); !strings.Contains(rows, "one") || s.started("db") != before {
+		t.Errorf("the task has the rows %q, or has restarted", rows)
+	}
+	s.compose("down").must(t)
+	usual(compose, "up", "-d", "--wait").must(t)
+	old.wantRows(t, "one")
 }
 
 // Like redis:8, the image declares no VOLUME, and its server saves when it stops.

@@ -27,7 +27,7 @@ esac
 build_base() {
 	test/tools/setup.sh debian hosts >&2
 	mkdir -p "$dir"
-	[ "$(cat "$base/done" 2>/dev/null)" != "$packages" ] || return 0
+	[ "$(cat "$base/done" 2>/dev/null)" != "$packages" ] || [ ! -e "$base/root/docker.deb" ] || return 0
 	echo "machines.sh: building a Debian $release with its Docker Engine and firewalls (some minutes)" >&2
 	rm -rf "$base"
 	unshare --mount debootstrap --variant=minbase --include=ca-certificates $suite "$base" >/dev/null
@@ -38,6 +38,7 @@ build_base() {
 	chmod +x "$base/usr/sbin/policy-rc.d"
 	chroot "$base" sh -c "apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends ${packages//,/ } && systemctl disable -q ufw firewalld dnsmasq nftables ssh" </dev/null >"$dir/base.log" 2>&1 ||
 		{ tail -n 20 "$dir/base.log" >&2; exit 1; }
+	chroot "$base" sh -c 'cd /tmp && apt-get -q download docker.io && mv docker.io_*.deb /root/docker.deb' >>"$dir/base.log" 2>&1 # to install it again
 	rm "$base/usr/sbin/policy-rc.d"
 	mkdir -p "$base/etc/docker"
 	echo '{"live-restore": true}' >"$base/etc/docker/daemon.json"

@@ -23,6 +23,8 @@ refused() { # a command of the swarm, with the reason
 	local said
 	! said=$(m 1 "$@" 2>&1) && grep -q 'systemctl start meshd' <<<"$said"
 }
+mentions() { grep -- "$1" <("${@:2}" 2>&1); }
+has_socket() { m "$1" docker ps && [ "$(m "$1" docker info --format '{{.Swarm.LocalNodeState}}')" = active ]; }
 closed() { ! answers "$1"; }
 names_the_remedy() { # a machine that the manager's firewall does not know
 	local said
@@ -47,7 +49,7 @@ fi
 test/suites/hosts/machines.sh up "$lab" 4
 for i in 1 2 3 4; do
 	cp "$1" "build/hosts/$lab/$i/root/root/meshd.deb"
-	m "$i" sh -c "hostname node$i && echo 127.0.1.1 node$i >>/etc/hosts" # as in the manual
+	m "$i" sh -c "hostname node$i && echo node$i >/etc/hostname && echo 127.0.1.1 node$i >>/etc/hosts" # as in the manual
 	m "$i" docker load -q <build/sample.tar >/dev/null
 	m "$i" sh -c 'echo "{\"debug\": false}" >/etc/docker/daemon.json; systemctl restart docker; ufw --force enable' >/dev/null
 done
@@ -103,8 +105,7 @@ check "turn autolock off" within m 1 meshctl swarm update --autolock=false
 check "its data key needs no unlock key" within m 1 sh -c 'stat -c %s /var/lib/meshd/raft/raft.key | grep -x 32'
 
 follow 1 docs/install.md#use-docker-and-meshctl
-follow 1 docs/install.md#use-docker-and-meshctl-2
-check "docker shows the cluster without a setting" within m 1 docker node ls
+follow 1 docs/swarm-tools.md#portainer-caprover-dokploy-and-other-tools-for-swarm
 m 1 systemctl kill -s KILL meshd
 check "meshd is killed: docker ps works" m 1 docker ps
 check "docker shows the cluster again" within m 1 docker node ls
@@ -112,8 +113,27 @@ m 1 systemctl stop meshd.socket meshd
 check "meshd is stopped: docker ps works" m 1 docker ps
 check "docker service ls says why it does not" refused docker service ls
 check "docker service create says it, too" refused docker service create --name other meshd/sample:latest
+check "docker volume prune is refused" refused docker volume prune --all --force
 check "the service still responds there" answers 1
-m 1 systemctl start meshd
+m 1 sh -c 'echo MESHD_FLAGS=--typo >>/etc/default/meshd; systemctl start meshd 2>/dev/null || true'
+check "meshd does not start: docker ps works" m 1 docker ps
+check "docker exec passes its output on" mentions 'unknown command\|usage' m 1 docker exec own sample typo
+m 1 sh -c 'sed -i /--typo/d /etc/default/meshd; systemctl reset-failed; systemctl restart meshd'
+check "docker shows the cluster after the repair" within m 1 docker node ls
+
+check "machine 2 has followed the manager" has_socket 2
+check "upgrade Docker's package there" m 2 sh -c 'echo "docker.io docker.io/restart boolean true" | debconf-set-selections && dpkg -i /root/docker.deb'
+check "docker works" within has_socket 2
+test/suites/hosts/machines.sh reboot "$lab" 2
+check "docker works after a reboot" within has_socket 2
+check "the service responds there" within answers 2
+
+check "a script has left the socket of machine 3 alone" mentions 'setup --docker-socket' m 3 meshctl doctor
+user=$(m 3 docker run -d --name panel -v /var/run/docker.sock:/var/run/docker.sock meshd/sample:latest)
+follow 3 docs/install.md#use-docker-and-meshctl-2
+check "the setup has named a container with the old socket" m 3 grep 'restart them: panel' /root/said
+check "it has not stopped" mentions "$user" m 3 docker ps --no-trunc
+check "docker works" within has_socket 3
 
 within m 1 meshctl node ls
 follow 1 docs/backups.md#take-a-backup

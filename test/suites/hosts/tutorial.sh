@@ -90,7 +90,7 @@ follow create-the-cluster
 check "the unit allows a backup and a restore of a volume" restores_volume 1
 follow create-the-cluster-2
 await create-the-cluster-3
-check "server3 takes over Docker's socket" m 3 meshctl setup --yes --docker-socket
+check "docker on server3 shows the cluster" m 3 docker node ls
 [ "$failed" -eq 0 ] || exit 1
 follow store-the-passwords
 follow deploy-the-application

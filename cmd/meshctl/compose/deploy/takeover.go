@@ -51,6 +51,7 @@ func (d *projectDeploy) takingOver(ctx context.Context, stack translate.Result, 
 	}
 	running := slices.ContainsFunc(d.here.Containers, func(c project.Container) bool { return c.Running })
 	if err == nil && len(d.here.Containers) > 0 && len(d.deployed) == 0 {
+		d.warnOfEngineSocket(ctx)
 		err = d.checkPorts(ctx, stack)
 	}
 	switch {
@@ -88,6 +89,15 @@ func (d *projectDeploy) takingOver(ctx context.Context, stack translate.Result, 
 		fmt.Fprintln(d.cli.Out(), `Docker Compose cannot start this project until "meshctl compose down". What its containers had outside of volumes is in the images before-meshd.`)
 	}
 	return errors.Join(err, failure)
+}
+
+// warnOfEngineSocket says what meshd cannot guard on a node whose docker command goes past it.
+func (d *projectDeploy) warnOfEngineSocket(ctx context.Context) {
+	if !meshapi.HasDockerSocket(ctx, d.cli.Client()) {
+		fmt.Fprintln(d.cli.Err(), `Warning: docker does not go through meshd on this node. After the take-over, "docker stop" and `+
+			`"docker compose stop" or "down" succeed and stop nothing, and a prune can remove the data of a stopped service. `+
+			`"meshctl setup --docker-socket" prevents that.`)
+	}
 }
 
 // checkPorts says which clients the published ports will treat in another way than Docker does.
