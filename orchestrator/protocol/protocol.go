@@ -257,6 +257,9 @@ type Network struct {
 	// Encrypted says that nodes encrypt all packets of this network that they send each other.
 	Encrypted bool              `json:",omitempty"`
 	Options   map[string]string `json:",omitempty"`
+	// Attachable and Labels are only shown by the API of workers.
+	Attachable bool              `json:",omitempty"`
+	Labels     map[string]string `json:",omitempty"`
 
 	// HTTP are the labels of the swarm about services that are reached by host name. They are set only on
 	// the ingress network.

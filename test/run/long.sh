@@ -140,6 +140,8 @@ step_projects() {
 }
 # 10,000 cases have the same result in a task as in a plain container
 step_network() { tests ./test/suites/network -v -run LikeDocker; }
+# 100 sequences of calls get the same responses as from Docker Swarm
+step_swarm() { tests ./test/suites/swarm -v; }
 # a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker
 step_migration() {
 	need bin/vm

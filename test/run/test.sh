@@ -35,6 +35,8 @@ step_drills() { rest_of ./test/suites/apps -parallel 3; }
 step_compose() { rest_of ./test/suites/compose; }
 # test-full: what works in a plain container works in a task
 step_network() { rest_of ./test/suites/network; }
+# test-full: the API responds as that of Docker Swarm
+step_swarm() { rest_of ./test/suites/swarm; }
 # test-full: updates lose no call
 step_churn() { rest_of ./test/suites/churn; }
 # test-full: the package is reproducible, and is installed, upgraded, removed and purged
@@ -110,7 +112,7 @@ run_rest() {
 	lane 10 ui ${1:+lint portable}
 	lane 0 e2e dashboard network
 	first=$!
-	lane 0 guides drills compose packages
+	lane 0 guides drills compose packages swarm
 	wait $first $!
 	lane 0 churn # alone: a task that waits for a processor for seconds loses calls, whatever the cluster does
 	wait $!

@@ -137,7 +137,7 @@ func (h *Handlers) translateListItem(ctx context.Context, item []byte, networks 
 			item = wire.Splice(item, "Ports", func([]byte) []byte { return wire.Encoded(info.summary(ipv6)) })
 		}
 	}
-	return wire.Splice(item, "NetworkSettings", func(settings []byte) []byte {
+	return wire.Splice(translateMode(item, networks), "NetworkSettings", func(settings []byte) []byte {
 		return wire.Splice(settings, "Networks", func(list []byte) []byte { return translateNetworks(list, networks, info.published) })
 	})
 }

@@ -3,9 +3,12 @@ package containers
 import (
 	"encoding/json"
 	"maps"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/moby/moby/api/types/network"
 
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -85,7 +88,7 @@ func translateInspection(body []byte, info portInfo, networks map[string]engine.
 	}
 	_ = json.Unmarshal(body, &c) // readPortInfo has already decoded body without an error
 	ipv6, onMesh := c.NetworkSettings.onMesh(networks)
-	return wire.Splice(body, "NetworkSettings", func(settings []byte) []byte {
+	return wire.Splice(hideResolvers(translateMode(body, networks), networks), "NetworkSettings", func(settings []byte) []byte {
 		if onMesh && c.State.Running {
 			settings = wire.Splice(settings, "Ports", func(ports []byte) []byte {
 				if len(ports) > len("null") { // a network of the engine publishes them
@@ -95,6 +98,39 @@ func translateInspection(body []byte, info portInfo, networks map[string]engine.
 			})
 		}
 		return wire.Splice(settings, "Networks", func(list []byte) []byte { return translateNetworks(list, networks, info.published) })
+	})
+}
+
+// translateMode replaces the engine's name of a network in the network mode of a container.
+func translateMode(container []byte, networks map[string]engine.MeshNetwork) []byte {
+	return wire.Splice(container, "HostConfig", func(host []byte) []byte {
+		return wire.Splice(host, "NetworkMode", func(mode []byte) []byte {
+			var name string
+			_ = json.Unmarshal(mode, &name) // otherwise no network has it
+			if n, found := engine.MeshNetworkNamed(networks, name); found {
+				return wire.Encoded(n.Name())
+			}
+			return mode
+		})
+	})
+}
+
+// hideResolvers removes the name servers that meshd gives to a container on internal networks. A copy would keep them as the user's.
+func hideResolvers(container []byte, networks map[string]engine.MeshNetwork) []byte {
+	isOurs := func(server netip.Addr) (ours bool) {
+		for _, n := range networks {
+			ours = ours || n.Mesh && slices.ContainsFunc(n.IPAM.Config, func(c network.IPAMConfig) bool { return c.Gateway == server })
+		}
+		return ours
+	}
+	return wire.Splice(container, "HostConfig", func(host []byte) []byte {
+		return wire.Splice(host, "Dns", func(list []byte) []byte {
+			var servers []netip.Addr
+			if json.Unmarshal(list, &servers) != nil || len(servers) == 0 || len(slices.DeleteFunc(servers, isOurs)) > 0 {
+				return list
+			}
+			return []byte("null")
+		})
 	})
 }
 

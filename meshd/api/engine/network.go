@@ -23,6 +23,7 @@ type MeshNetwork struct {
 	name string // in the engine
 	// Mesh is set for the ingress network, which has the default route of containers.
 	Mesh bool
+	IPAM network.IPAM
 }
 
 // Name returns the name of the network in the swarm.
@@ -36,7 +37,7 @@ func (e *Engine) MeshNetworks(ctx context.Context) (map[string]MeshNetwork, erro
 	}
 	out := map[string]MeshNetwork{}
 	for _, n := range local {
-		out[n.ID] = MeshNetwork{n.Labels[netopt.Network], n.Name, n.Options[netopt.Mesh] != ""}
+		out[n.ID] = MeshNetwork{n.Labels[netopt.Network], n.Name, n.Options[netopt.Mesh] != "", n.IPAM}
 	}
 	return out, nil
 }

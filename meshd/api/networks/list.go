@@ -83,7 +83,7 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 		hideIPv4(out)
 		wire.Reply(w, http.StatusOK, out)
 	case inSwarm:
-		local.Network = swarmView(local.Network)
+		local.Network = view.KnownNetwork(h.View(), swarmView(local.Network))
 		local.Containers = h.visibleContainers(r.Context(), local.Network, local.Containers)
 		known := h.View()
 		if i := slices.IndexFunc(known.Networks, func(n protocol.Network) bool { return n.ID == local.ID }); i >= 0 {
@@ -231,7 +231,7 @@ func (h *Handlers) eachSwarmNetwork(ctx context.Context, fn func(n network.Netwo
 		return err
 	}
 	for _, n := range local {
-		fn(swarmView(n), true)
+		fn(view.KnownNetwork(h.View(), swarmView(n)), true)
 	}
 	return nil
 }

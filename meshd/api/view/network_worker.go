@@ -1,15 +1,33 @@
 package view
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
+
+// KnownNetwork adds what the engine of a worker does not know to an overlay network.
+func KnownNetwork(v agent.View, n network.Network) network.Network {
+	for _, known := range v.Networks {
+		if known.ID == n.ID && known.Local == nil {
+			n.Attachable, n.Labels, n.Options = known.Attachable, wire.OrEmpty(known.Labels), merged(n.Options, known.Options)
+		}
+	}
+	return n
+}
+
+func merged(a, b map[string]string) map[string]string {
+	out := wire.OrEmpty(maps.Clone(a))
+	maps.Copy(out, b)
+	return out
+}
 
 // KnownServices is ServicesOn for a worker, which has no store but knows the networks of its containers.
 func KnownServices(v agent.View, n protocol.Network) map[string]network.ServiceInfo {

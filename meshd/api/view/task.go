@@ -31,6 +31,11 @@ func Task(v *store.View, t *store.Task) swarm.Task {
 		out.Status.Message = report.Sleeping
 	}
 	out.Status.Err = cmp.Or(remark(t), out.Status.Err)
+	for i, a := range out.NetworksAttachments {
+		if d := a.Network.Spec.DriverConfiguration; d != nil && len(d.Options) > 0 {
+			out.NetworksAttachments[i].Network.DriverState.Options = merged(a.Network.DriverState.Options, d.Options)
+		}
+	}
 	for _, c := range out.Spec.Networks {
 		if n := v.Network(c.Target); n != nil && n.NodeLocal() { // without addresses, as in Docker: only the node knows them
 			out.NetworksAttachments = append(out.NetworksAttachments, swarm.NetworkAttachment{Network: n.Network})

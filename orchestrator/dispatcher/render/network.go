@@ -91,7 +91,7 @@ func Network(v *store.View, n *store.Network) protocol.Network {
 		HTTP: http, Restricted: restricted, Floating: addresses,
 		ID: n.ID, Name: n.Spec.Name, VNI: n.VNI,
 		Ingress: n.Spec.Ingress, Internal: n.Spec.Internal, Encrypted: n.Encrypted(),
-		Subnets: subnets(n), Options: options(v, n),
+		Subnets: subnets(n), Options: options(v, n), Attachable: n.Spec.Attachable, Labels: n.Spec.Labels,
 	}
 }
 
