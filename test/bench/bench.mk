@@ -1,6 +1,6 @@
 # The benchmarks. docs/benchmarks.md has their methods and figures.
 
-.PHONY: bench bench-net bench-policy bench-responses bench-encryption bench-failover bench-steady bench-swarm bench-deploy bench-volumes bench-http bench-dns bench-scale bench-compose
+.PHONY: bench bench-net bench-policy bench-responses bench-socket bench-encryption bench-failover bench-steady bench-swarm bench-deploy bench-volumes bench-http bench-dns bench-scale bench-compose
 
 # bench, bench-net and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
 BASE ?= $(shell cat test/last-release)
@@ -23,6 +23,9 @@ bench-policy: setup build ## 10,000 rules against none
 
 bench-responses: setup build ## the cost of counting responses of HTTP
 	go run ./test/bench -rounds 400 responses
+
+bench-socket: setup build ## the engine's commands through meshd
+	go run ./test/bench -rounds 60 socket
 
 # With this machine's WireGuard, then with that of a kernel in a virtual machine.
 bench-encryption: setup build bin/vm ## an encrypted network against plain WireGuard

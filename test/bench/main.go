@@ -32,6 +32,7 @@
 //	                the base; further arguments go to that program
 //	bench sleep     a wake against docker start, a step in load, and the cost of
 //	                services that sleep or could
+//	bench socket    docker ps, exec, logs, cp and build through meshd, against the engine
 //	bench swarm     create, update, failures, requests, DNS, idle daemons: the
 //	                same services on Docker Swarm and on meshd
 //	bench turnover  calls by host name that are lost while a service changes:
@@ -132,11 +133,12 @@ func run(ctx context.Context) error {
 		"primary":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchPrimary(ctx, l, options) }},
 		"responses":   {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchResponses(ctx, l, options) }},
 		"sleep":       {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchSleep(ctx, l, options, *figures) }},
+		"socket":      {1, 1, func(ctx context.Context, l *lab.Lab) error { return benchSocket(ctx, l, *rounds) }},
 		"volumes":     {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
 	}[flag.Arg(0)]
 	if !ok {
 		return errors.New("name a benchmark: address, steady, connections, create, deploy, devices, net, policy, encryption, failover, " +
-			"primary, responses, scale, sleep, swarm, turnover or volumes")
+			"primary, responses, scale, sleep, socket, swarm, turnover or volumes")
 	}
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
