@@ -358,7 +358,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runtime) (*api.Server, error)
 		Observer: d.observer, Examiner: d, TryContainer: d.TryContainer, HTTPStatus: d.proxy.Status, GossipPort: cfg.ports().Gossip, WireGuardPort: cfg.ports().WireGuard,
 		GivenPorts: cfg.ports().Given, AnyOrigin: cfg.InsecureTCP, AllowNodes: d.firewall.Allow, HTTPCommand: d.proxy.Command, Record: d.record,
 		Reconnect: d.Reconnect, WhySilent: d.WhySilent, PreferOffline: cfg.PreferOffline,
-		HasDockerSocket: func() bool { return sockets.HasDocker(cfg.Engine) },
+		HasDockerSocket: func() bool { return machine.HasDockerSocket(cfg.Engine) },
 	}), nil
 }
 

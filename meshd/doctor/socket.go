@@ -8,15 +8,15 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
-	"github.com/meshd/meshd/meshd/host/sockets"
+	"github.com/meshd/meshd/meshd/host/machine"
 )
 
 func dockerSocket(engine string, info engineInfo) Finding {
 	const check = "docker socket"
-	if sockets.HasDocker(engine) {
-		return passed(check, "%s shows the cluster", sockets.Docker)
+	if machine.HasDockerSocket(engine) {
+		return passed(check, "%s shows the cluster", machine.DockerSocket)
 	}
-	f := passed(check, "%s leads to the engine, so docker shows no cluster here, and its prunes spare no data", sockets.Docker)
+	f := passed(check, "%s leads to the engine, so docker shows no cluster here, and its prunes spare no data", machine.DockerSocket)
 	if !info.inSwarm() {
 		f.Advice = "to give it to meshd, run: meshctl setup --docker-socket"
 	}

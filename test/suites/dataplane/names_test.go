@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
@@ -95,6 +97,7 @@ func TestKernelAnswersRepeatedQueries(t *testing.T) {
 
 		l.nodes[0].kill()
 		eventually.True(l.t, "the kernel does not answer without a resolver", func() bool { _, err := lookUpName(c, "web", moment); return err != nil })
+		l.check(os.RemoveAll(filepath.Join(l.nodes[0].dir, "names.json"))) // the new resolver would begin with those
 		l.start(l.nodes[0])
 		if got, err := lookUpName(c, "web", moment); err == nil {
 			t.Errorf("before the new resolver knows any names, web is %v", got)
