@@ -42,7 +42,7 @@ import (
 type Pinner struct {
 	// Credentials has the credential helpers for registries. It may be nil.
 	Credentials *credentials.Helpers
-	// Offline keeps Resolve from asking a registry.
+	// Offline keeps Admit from asking a registry.
 	Offline bool
 
 	node   member.Node

@@ -21,16 +21,21 @@ import (
 // goClient matches the user agents of Docker's command and its client for Go. They look up a digest unless their user has turned that off.
 var goClient = regexp.MustCompile(`^(Docker-Client|moby-client|Go-http-client)/`)
 
-// Resolve makes the lookup for a client that never does, such as a panel, and adds the digest to the spec if only the cluster has the
-// image. Otherwise no other node could get it. old is the stored spec, or nil.
-func (p *Pinner) Resolve(r *http.Request, c member.Control, s, old *swarm.ServiceSpec) {
+// Admit is Prepare for the spec in a request. old is the stored one, or nil. It first makes the lookup for a client that never does, such
+// as a panel.
+func (p *Pinner) Admit(r *http.Request, c member.Control, s, old *swarm.ServiceSpec) ([]string, error) {
+	if !goClient.MatchString(r.UserAgent()) && !access.UserOf(r.Context()).Restricted() {
+		if old != nil && !renew(c, &s.TaskTemplate, &old.TaskTemplate) {
+			return nil, nil
+		}
+		p.resolve(r, c, s)
+	}
+	return p.Prepare(r.Context(), c, s)
+}
+
+// resolve adds the digest to a spec if only the cluster has the image. Otherwise no other node could get it.
+func (p *Pinner) resolve(r *http.Request, c member.Control, s *swarm.ServiceSpec) {
 	ctx := r.Context()
-	if goClient.MatchString(r.UserAgent()) || access.UserOf(ctx).Restricted() {
-		return
-	}
-	if old != nil && !renew(c, &s.TaskTemplate, &old.TaskTemplate) {
-		return
-	}
 	n := sources.Parse(sources.ImageOf(&s.TaskTemplate))
 	if n.Tag == "" || n.Digest != "" || !p.mayBeLocal(ctx, c, n) {
 		return

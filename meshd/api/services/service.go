@@ -113,8 +113,7 @@ func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c membe
 	if err := h.checkLocalNetworks(r.Context(), c, &want); err != nil {
 		return err
 	}
-	h.Images.Resolve(r, c, &want, nil)
-	notes, err := h.Images.Prepare(r.Context(), c, &want)
+	notes, err := h.Images.Admit(r, c, &want, nil)
 	if err != nil {
 		return err
 	}

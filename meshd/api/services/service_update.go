@@ -70,12 +70,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 		if err := h.checkLocalNetworks(r.Context(), c, &ch.Spec); err != nil {
 			return err
 		}
-		var old *store.Service
-		c.Store().View(func(v *store.View) { old, _ = lookup.Service(v, r.PathValue("id")) }) // the transaction reports an error
-		if old != nil {
-			h.Images.Resolve(r, c, &ch.Spec, &old.Spec)
-		}
-		if notes, err = h.Images.Prepare(r.Context(), c, &ch.Spec); err != nil {
+		if notes, err = h.Images.Admit(r, c, &ch.Spec, storedSpec(c, r.PathValue("id"))); err != nil {
 			return err
 		}
 	}
@@ -113,4 +108,14 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	}
 	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(r.Context(), c, &ch.Spec), lifted, notes, imageWarnings(&ch.Spec, failed))})
 	return nil
+}
+
+// storedSpec returns nil if there is no such service.
+func storedSpec(c member.Control, ref string) (found *swarm.ServiceSpec) {
+	c.Store().View(func(v *store.View) {
+		if s, err := lookup.Service(v, ref); err == nil {
+			found = &s.Spec
+		}
+	})
+	return found
 }

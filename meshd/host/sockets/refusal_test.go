@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/internal/fdpass"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -31,7 +32,7 @@ func TestStandby(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	f, err := copyOf(l)
+	f, err := fdpass.Copy(l)
 	if err != nil {
 		t.Fatal(err)
 	}

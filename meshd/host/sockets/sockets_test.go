@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/internal/fdpass"
 	"github.com/meshd/meshd/test/support/eventually"
 )
 
@@ -58,7 +59,7 @@ func TestSocketFromSystemd(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	held, err := copyOf(l)
+	held, err := fdpass.Copy(l)
 	if err != nil {
 		t.Fatal(err)
 	}
