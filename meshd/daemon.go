@@ -288,7 +288,8 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 // openDataplane opens the data plane with the state of an earlier daemon. The resolver comes first, since containers query it all the
 // time. The engine's driver follows as early as possible, since an engine that starts its containers waits for it.
 func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) {
-	if d.resolver, err = dataplane.OpenResolver(standby.Config{Path: cfg.namesFile(), DriverDir: cfg.driverDir(), Logger: cfg.Logger}); err != nil {
+	d.resolver, err = dataplane.OpenResolver(standby.Config{Path: cfg.namesFile(), DriverDir: cfg.driverDir(), Logger: cfg.Logger})
+	if err != nil {
 		return path, err
 	}
 	dockerUser, err := cfg.obeysDockerUser()
@@ -316,8 +317,8 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	}
 	web := d.openWeb(cfg)
 	d.driver, err = attach.New(attach.Config{
-		RequireTask: true,
-		Socket:      cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.policy, Confiner: d.resolver.Lookups, Router: d.overlay, Watcher: d.calls, Logger: cfg.Logger,
+		Socket: cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.policy, RequireTask: true,
+		Confiner: d.resolver.Lookups, Router: d.overlay, Watcher: d.calls, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return path, fmt.Errorf("open the engine's network driver: %w", err)

@@ -229,7 +229,8 @@ func TestClientWithoutLookups(t *testing.T) {
 		step.change(&s.Spec)
 		r.Do("POST", fmt.Sprint("/services/s0/update?version=", s.Version.Index), s.Spec, "User-Agent", "panel").Want(200, "")
 		got := apitest.Decode[swarm.Service](r.Do("GET", "/services/s0", nil)).Spec.TaskTemplate
-		if platforms := cmp.Or(got.Placement, &swarm.Placement{}).Platforms; got.ContainerSpec.Image != step.want || len(platforms) != step.platforms {
+		platforms := cmp.Or(got.Placement, &swarm.Placement{}).Platforms
+		if got.ContainerSpec.Image != step.want || len(platforms) != step.platforms {
 			t.Errorf("got %s for %v, want %s", got.ContainerSpec.Image, platforms, step.want)
 		}
 	}

@@ -20,7 +20,8 @@ import (
 // After a take-over, Compose finds none of its containers, and their names belong to placeholders. So the engine would report success for
 // "docker compose stop" and "docker stop db", and a script would go on to restore the files of a running database.
 
-var changeOfContainer = regexp.MustCompile(`^(?:POST /containers/([^/]+)/(start|stop|restart|kill|pause|unpause)|DELETE /containers/([^/]+))$`)
+var changeOfContainer = regexp.MustCompile(
+	`^(?:POST /containers/([^/]+)/(start|stop|restart|kill|pause|unpause)|DELETE /containers/([^/]+))$`)
 
 // instead has the arguments of "meshctl compose" for each of those changes. A removal has no name.
 var instead = map[string]string{

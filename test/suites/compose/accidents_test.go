@@ -143,7 +143,8 @@ func testOldHabits(t *testing.T, s, old side) {
 		usual(strings.Fields("docker "+command+" habits-db-1")...).mustFail(t, `use "meshctl compose `)
 	}
 	usual("docker", "logs", "habits-db-1").must(t)
-	if rows := usual("docker", "exec", "habits-db-1", "cat", "/data/rows").must(t); !strings.Contains(rows, "one") || s.started("db") != before {
+	rows := usual("docker", "exec", "habits-db-1", "cat", "/data/rows").must(t)
+	if !strings.Contains(rows, "one") || s.started("db") != before {
 		t.Errorf("the task has the rows %q, or has restarted", rows)
 	}
 	s.compose("down").must(t)

@@ -52,7 +52,8 @@ func openHost(t testing.TB, path string) host {
 	t.Cleanup(func() { ns.Close() })
 	h := host{ns: ns}
 	h.sh(t, "sysctl -w net.ipv4.icmp_ratemask=0 net.ipv6.icmp.ratemask=127") // otherwise only some of many refusals are sent
-	h.sh(t, "sysctl -w net.ipv4.ipfrag_max_dist=0")                          // otherwise Linux drops a datagram if many others come between its fragments
+	// Otherwise Linux drops a datagram if many others come between its fragments.
+	h.sh(t, "sysctl -w net.ipv4.ipfrag_max_dist=0")
 	for i, family := range []string{"-4", "-6"} {
 		fields := strings.Fields(h.sh(t, "ip -o "+family+" address show dev eth0 scope global"))
 		if len(fields) > 3 {

@@ -77,7 +77,8 @@ func (r *run) container(node int) {
 	r.look("network in use", node, "/networks/"+r.prefix()+"front")
 	if r.IntN(2) == 0 {
 		r.do("disconnect", node, "POST /networks/"+back+"/disconnect", object{"Container": id})
-		r.do("connect", node, "POST /networks/"+back+"/connect", object{"Container": id, "EndpointConfig": r.with(object{}, "Aliases", list("api"))})
+		settings := r.with(object{}, "Aliases", list("api"))
+		r.do("connect", node, "POST /networks/"+back+"/connect", object{"Container": id, "EndpointConfig": settings})
 	}
 	was := r.look("connected container", node, path+"/json")
 	r.do("stop", node, "POST "+path+"/stop", nil)
