@@ -376,7 +376,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runtime) (*api.Server, error)
 	return api.New(api.Config{
 		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(), View: d.data.View, Images: engine.Puller.Images(),
 		Credentials: d.credentials, Archives: &d.archives, Custodian: custodian{d.Membership, engine}, Projects: engine.Projects,
-		Node: d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
+		Node: d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes, UnmountedData: engine.UnmountedData,
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)
 		},
@@ -401,7 +401,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	calls.HandleFunc("GET "+recent.Path, d.proxy.ServeRecent)
 	calls.Handle(disk.OrderPath, d.disk)
 	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.Puller.KeepImage))
-	for _, path := range []string{"check", "flows", "trace", "doctor", "try", "activity", "volumes", "containers", "bundle"} {
+	for _, path := range []string{"check", "flows", "trace", "doctor", "try", "activity", "volumes", "containers", "unmounted", "bundle"} {
 		calls.Handle("GET "+report.NetPath+path, d.api)
 	}
 	calls.Handle("POST "+demand.NodePath, rpc.Handler(d.meter.Report))

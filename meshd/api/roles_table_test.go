@@ -169,7 +169,7 @@ GET /mesh/channels, POST /mesh/channels, POST /mesh/channels/ops/test, DELETE /m
 POST /mesh/addresses/a/create, POST /mesh/addresses/a/update, POST /mesh/addresses/a/move, DELETE /mesh/addresses/a
 POST /mesh/http/renew, POST /mesh/http/import, POST /mesh/http/rotate-root, POST /mesh/policy/network/deny?name=shop_x, POST /mesh/policy/restrict
 GET /mesh/bundle, GET /mesh/net/bundle
-GET /mesh/doctor, GET /mesh/net/doctor, GET /mesh/net/try, GET /mesh/net/containers, GET /mesh/net/volumes
+GET /mesh/doctor, GET /mesh/net/doctor, GET /mesh/net/try, GET /mesh/net/containers, GET /mesh/net/unmounted, GET /mesh/net/volumes
 GET /mesh/volume-target, POST /mesh/volume-target, DELETE /mesh/volume-target, POST /mesh/volume-target/password, POST /mesh/volume-target/check
 POST /mesh/volume-target/check/shop_x, POST /mesh/volume-target/forget/shop_x, POST /mesh/volume-target/accept/shop_x
 POST /mesh/volumes/adopt, POST /mesh/volumes/shop_x/move, POST /mesh/volumes/shop_x/release, GET /mesh/remains/shop

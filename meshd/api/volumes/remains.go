@@ -2,11 +2,9 @@ package volumes
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"net/http"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -25,22 +23,14 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
-	"github.com/meshd/meshd/overlay/attach/netopt"
 )
-
-// containersPath returns the running containers of a node.
-const containersPath = "/mesh/net/containers"
-
-// A manager waits containersTimeout for these, and shows maxContainers of them.
-const containersTimeout, maxContainers = 10 * time.Second, 100
 
 // settleTime is how long a node may take to clean up after an operation, and to report its volumes.
 const settleTime = 10 * time.Second
 
-// listRemains returns what is still on a node. With the parameter containers, it asks the node for these once nothing is leaving.
+// listRemains returns what is still on a node. With the parameter containers, it also asks the node itself, once nothing is leaving.
 func listRemains(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	var out report.Remains
 	var n *store.Node
@@ -55,7 +45,7 @@ func listRemains(w http.ResponseWriter, r *http.Request, c member.Control) error
 		return err
 	}
 	if wire.IsSet(r, "containers") && !slices.ContainsFunc(out.Items, func(r report.Remnant) bool { return r.Leaving }) {
-		out.Items = append(out.Items, remainingContainers(r.Context(), c, n)...)
+		out.Items = append(out.Items, askForRemains(r.Context(), c.Nodes(), n.ID)...)
 	}
 	wire.Reply(w, http.StatusOK, out)
 	return nil
@@ -222,40 +212,4 @@ func underWay(v *store.View, op *store.VolumeOp, name string, n *store.Node) (re
 		return report.Remnant{Reason: "cleaning up", Leaving: true, Spare: true}, true
 	}
 	return report.Remnant{}, false
-}
-
-func remainingContainers(ctx context.Context, c member.Control, n *store.Node) (out []report.Remnant) {
-	ctx, cancel := context.WithTimeout(ctx, containersTimeout)
-	defer cancel()
-	var names []string
-	if err := tunnel.Get(ctx, c.Nodes(), n.ID, containersPath, &names); err != nil {
-		return []report.Remnant{{Kind: report.RemnantUnknown, Name: "containers", Reason: err.Error(), Spare: true}}
-	}
-	for _, name := range names[:min(len(names), maxContainers)] {
-		out = append(out, report.Remnant{Kind: report.RemnantContainer, Name: fmt.Sprintf("%.200s", name), Reason: "it belongs to no service", Spare: true})
-	}
-	return out
-}
-
-// ownContainers returns the names of the running containers of this node that are not tasks.
-func (h Handlers) ownContainers(w http.ResponseWriter, r *http.Request) error {
-	var all []struct {
-		Names  []string
-		Labels map[string]string
-	}
-	if err := h.Engine.Get(r.Context(), "/containers/json", &all); err != nil {
-		return err
-	}
-	var names []string
-	for _, c := range all {
-		if len(c.Names) == 0 {
-			continue
-		}
-		if name := path.Base(c.Names[0]); !strings.HasSuffix(name, "."+c.Labels[netopt.Task]) {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	wire.ReplyList(w, names)
-	return nil
 }

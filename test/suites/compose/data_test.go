@@ -12,6 +12,7 @@ func TestDataStays(t *testing.T) {
 	s := newSite(t, 2)
 	s.join(s.nodes[1:])
 	s.load("store:1")
+	t.Run("drained", func(t *testing.T) { testDrainNamesData(t, side{s, s.nodes, sent, "drained"}) })
 	for name, c := range map[string]struct {
 		mode string
 		test func(*testing.T, side)
@@ -55,6 +56,19 @@ func testAdoption(t *testing.T, s side) {
 	s.up("--dry-run").must(t)
 	s.do(meshctl(), "stack", "rollback", s.project).must(t)
 	s.wantQueue(t, "old")
+}
+
+// The mount misses the image's VOLUME, so the data stays in an anonymous volume that only its node knows of.
+func testDrainNamesData(t *testing.T, s side) {
+	s.save("compose.yaml", `services: {db: {`+checkedStore+`, volumes: ["/tmp:/typo"], deploy: {placement: {constraints: [node.role==worker]}}}}`)
+	s.do(meshctl(), "stack", "deploy", "--detach=false", "-c", "compose.yaml", s.project).must(t)
+	s.compose("exec", "-T", "db", "/entrypoint", "add", "row").must(t)
+	worker := s.nodes[1].Name
+	if said := s.do(meshctl(), "node", "drain", "--wait", worker).must(t); !strings.Contains(said, "drained_db:/data") {
+		t.Errorf("the drain does not name the data:\n%s", said)
+	}
+	s.do(meshctl(), "stack", "rm", s.project).must(t)
+	s.do(meshctl(), "node", "update", "--availability", "active", worker).must(t)
 }
 
 func testDataApart(t *testing.T, s side) {
