@@ -157,21 +157,39 @@ func (r *reconciler) scaleDown(slots []*slot, want int) (kept, surplus []*slot) 
 		slots[i].busy = 1
 	}
 	owned := volumes.Owned(r.service.Spec.Mode, r.template)
-	perSlot := slices.ContainsFunc(owned, volumes.PerSlot)
-	if i := slices.IndexFunc(slots, func(s *slot) bool { return s.waitsForOneOf(slots) }); i >= 0 && !perSlot {
-		kept, surplus = r.scaleDown(slices.Delete(slices.Clone(slots), i, i+1), want)
-		return kept, append(surplus, slots[i])
+	if slices.ContainsFunc(owned, volumes.PerSlot) {
+		return slots[:want], slots[want:]
 	}
-	if i := slices.IndexFunc(slots, r.data.inSlot); i >= 0 && want > 0 && !perSlot {
+	slots, waiting := splitWaiting(slots, len(slots)-want)
+	switch i := slices.IndexFunc(slots, r.data.inSlot); {
+	case i >= 0 && want > 0:
 		kept, surplus = split(slices.Delete(slices.Clone(slots), i, i+1), want-1)
 		kept = append(kept, slots[i])
 		slices.SortFunc(kept, byNumber)
-		return kept, surplus
+	case len(owned) > 0:
+		kept, surplus = slots[:want], slots[want:]
+	default:
+		kept, surplus = split(slots, want)
 	}
-	if len(owned) > 0 {
-		return slots[:want], slots[want:]
+	return kept, slices.Concat(surplus, waiting)
+}
+
+// splitWaiting takes up to limit slots out that wait for a database server, if another slot on their node does not.
+func splitWaiting(slots []*slot, limit int) (others, waiting []*slot) {
+	served := map[string]bool{}
+	for _, s := range slots {
+		if !s.waitsForServer() {
+			served[s.nodeID()] = true
+		}
 	}
-	return split(slots, want)
+	for _, s := range slots {
+		if len(waiting) < limit && s.waitsForServer() && served[s.nodeID()] {
+			waiting = append(waiting, s)
+		} else {
+			others = append(others, s)
+		}
+	}
+	return others, waiting
 }
 
 func byNumber(a, b *slot) int { return cmp.Compare(a.number, b.number) }

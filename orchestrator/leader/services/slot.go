@@ -112,11 +112,6 @@ func (s *slot) waitsForServer() bool {
 	return !s.running && len(s.wanted) > 0 && s.wanted[0].Why().Has(reasons.SecondServer)
 }
 
-// waitsForOneOf reports whether the slot waits for a database server, and one of the others is on its node and does not.
-func (s *slot) waitsForOneOf(others []*slot) bool {
-	return s.waitsForServer() && slices.ContainsFunc(others, func(o *slot) bool { return o.nodeID() == s.nodeID() && !o.waitsForServer() })
-}
-
 // newest returns the most recent task, or nil if there was none.
 func (s *slot) newest() *store.Task {
 	if len(s.tasks) == 0 {
