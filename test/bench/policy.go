@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -139,6 +138,8 @@ func (b *netBench) manyRules(ctx context.Context) error {
 		return err
 	}
 	wait := exec.CommandContext(ctx, filepath.Join(filepath.Dir(b.sample), "meshctl"), "--host", b.api.DaemonHost(), "policy", "wait")
-	wait.Stdout, wait.Stderr = os.Stderr, os.Stderr
-	return wait.Run()
+	if said, err := wait.CombinedOutput(); err != nil { // it warns of each rule, which the measured services do not allow in turn
+		return fmt.Errorf("policy wait: %w: %s", err, said[max(0, len(said)-1000):])
+	}
+	return nil
 }
