@@ -60,7 +60,10 @@ func testAdoption(t *testing.T, s side) {
 
 // The mount misses the image's VOLUME, so the data stays in an anonymous volume that only its node knows of.
 func testDrainNamesData(t *testing.T, s side) {
-	s.save("compose.yaml", `services: {db: {`+checkedStore+`, volumes: ["/tmp:/typo"], deploy: {placement: {constraints: [node.role==worker]}}}}`)
+	s.save("compose.yaml", `
+services:
+  db: {`+checkedStore+`, volumes: ["/tmp:/typo"], deploy: {placement: {constraints: [node.role==worker]}}}
+`)
 	s.do(meshctl(), "stack", "deploy", "--detach=false", "-c", "compose.yaml", s.project).must(t)
 	s.compose("exec", "-T", "db", "/entrypoint", "add", "row").must(t)
 	worker := s.nodes[1].Name
