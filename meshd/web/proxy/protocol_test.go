@@ -38,8 +38,9 @@ func TestProtocols(t *testing.T) {
 	trust := &tls.Config{RootCAs: roots, ServerName: "shop.example"}
 	h3 := &http3.Transport{TLSClientConfig: trust}
 	defer h3.Close()
-	for major, c := range map[int]*http.Client{1: n.client(), 2: n.client(), 3: {Transport: h3, Timeout: deadline}} {
-		url := "https://shop.example/"
+	clients := map[int]*http.Client{1: n.client(), 2: n.client(), 3: {Transport: h3, Timeout: deadline}}
+	for _, major := range []int{3, 2, 1} { // HTTP/3 is announced only once its server runs
+		c, url := clients[major], "https://shop.example/"
 		if transport, ok := c.Transport.(*http.Transport); ok {
 			transport.TLSClientConfig = trust.Clone() // HTTP/2 adds itself to it
 			transport.Protocols = new(http.Protocols)
