@@ -34,10 +34,18 @@ func commands(files ...string) []string {
 	return []string{"stack diff shop -c " + strings.Join(files, " -c "), up, up + " --in-place"}
 }
 
+// needPrograms returns the paths of meshctl of the last release and of this tree.
+func needPrograms(t *testing.T) (release, current string) {
+	t.Helper()
+	revision, err := os.ReadFile(need.Path("test/last-release"))
+	must(t, err)
+	return need.Tool(t, strings.TrimSpace(string(revision))+"/meshctl"), need.Path("bin/meshctl") // make tools builds both
+}
+
 // deploy runs a program against a manager with some objects, and returns the objects that it then has.
 func deploy(t *testing.T, program, dir, args string, before map[string]keys) (map[string]keys, error) {
 	m := &manager{objects: maps.Clone(before)}
-	cmd := exec.CommandContext(t.Context(), need.Path(program), strings.Fields(args)...)
+	cmd := exec.CommandContext(t.Context(), program, strings.Fields(args)...)
 	cmd.Dir = dir
 	cmd.Env = []string{"KEY=sesame", "HOME=/nonexistent", "GOGC=off", "DOCKER_HOST=unix://" + string(clitest.Daemon(t, m.ServeHTTP))}
 	cmd.Env = append(cmd.Env, "IMAGE=x", "POSTGRES_PASSWORD=x", "SHOP_PASSWORD=x")
@@ -49,15 +57,14 @@ func deploy(t *testing.T, program, dir, args string, before map[string]keys) (ma
 
 // compare checks a first deploy, and one that follows that of the release. It reports whether the release accepts the project.
 func compare(t *testing.T, dir, args string) bool {
-	release, err := os.ReadFile(need.Path("test/last-release"))
-	must(t, err)
+	release, current := needPrograms(t)
 	before := map[string]keys{"configs/outside": {"Name": "outside"}}
 	for name := range strings.FieldsSeq("outside grafana-password guestbook-password voting-password postgres-password") {
 		before["secrets/"+name] = keys{"Name": name}
 	}
 	for _, step := range []string{"create", "update"} {
-		want, refusal := deploy(t, "build/"+strings.TrimSpace(string(release))+"/meshctl", dir, args, before)
-		got, err := deploy(t, "bin/meshctl", dir, args, before)
+		want, refusal := deploy(t, release, dir, args, before)
+		got, err := deploy(t, current, dir, args, before)
 		if refusal != nil {
 			t.Logf("%s: the release refuses with %v; now: %v", args, refusal, err)
 			return false
@@ -111,7 +118,7 @@ func isEmpty(_ string, value any) bool {
 
 func TestSameSpecsForSamples(t *testing.T) {
 	long.Only(t)
-	need.Full(t)
+	needPrograms(t)
 	out, err := exec.CommandContext(t.Context(), "git", "-C", need.Path("."), "ls-files", "*.yaml", "*.yml").Output()
 	must(t, err)
 	compared, isStack := 0, regexp.MustCompile(`(?m)^services:`)
@@ -131,7 +138,7 @@ func TestSameSpecsForSamples(t *testing.T) {
 }
 
 func TestSameSpecsForGenerated(t *testing.T) {
-	need.Full(t)
+	needPrograms(t)
 	all, format3 := settings(t)
 	wanted, compared := long.Size(30, 1000), 0
 	for seed := 0; compared < wanted && seed < 2*wanted; seed++ {
