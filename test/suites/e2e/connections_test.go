@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // Connections of the last release survive an upgrade, short ones while meshd is stopped, and a full table. They enter at node1, and
@@ -21,13 +22,9 @@ import (
 func TestConnectionTable(t *testing.T) {
 	requireMachine(t)
 	const limit = 1024
-	release, err := os.ReadFile("../../last-release")
-	if err != nil {
-		t.Fatal(err)
-	}
 	c := &upgraded{cluster: prepare(t, labname.Of("e2etable"))}
 	c.next = withDaemonFlags(t, filepath.Join(binDir(t), "meshd"), fmt.Sprint("--max-connections=", limit))
-	c.env = append(c.env, "MESHD="+withDaemonFlags(t, buildRelease(t, strings.TrimSpace(string(release))), ""))
+	c.env = append(c.env, "MESHD="+withDaemonFlags(t, buildRelease(t, need.LastRelease(t)), ""))
 	c.up("--nodes", "2", "--managers", "1")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
 	for name, flags := range map[string]string{"plain": "-p 7001:7000", "direct": "-p 7002:7000 -l mesh.ingress=dsr"} {

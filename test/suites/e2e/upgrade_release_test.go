@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/need"
 	"github.com/meshd/meshd/test/support/probe"
 )
 
@@ -70,10 +71,6 @@ func TestUpgradeLastRelease(t *testing.T) {
 }
 
 func upLastRelease(t *testing.T) releaseDrill {
-	release, err := os.ReadFile("../../last-release")
-	if err != nil {
-		t.Fatal(err)
-	}
 	withFlags := func(meshd string) string {
 		path := filepath.Join(t.TempDir(), "meshd")
 		script := fmt.Sprintf("#!/bin/sh\ncase \"$*\" in */node4/*) set -- \"$@\" --datapath=bridge;; esac\nexec %q \"$@\" --prefer-offline-images\n", meshd)
@@ -83,7 +80,7 @@ func upLastRelease(t *testing.T) releaseDrill {
 		return path
 	}
 	c := &upgraded{cluster: prepare(t, labname.Of("e2euplast")), next: withFlags(filepath.Join(binDir(t), "meshd"))}
-	c.env = append(c.env, "MESHD="+withFlags(buildRelease(t, strings.TrimSpace(string(release)))))
+	c.env = append(c.env, "MESHD="+withFlags(buildRelease(t, need.LastRelease(t))))
 	target := t.TempDir()
 	c.up("--nodes", "4", "--managers", "3")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")

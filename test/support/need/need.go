@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -93,6 +94,16 @@ func Tool(t testing.TB, name string) string {
 	t.Helper()
 	Full(t)
 	return file(t, "build/"+name, "make tools")
+}
+
+// LastRelease returns the revision in test/last-release.
+func LastRelease(t testing.TB) string {
+	t.Helper()
+	text, err := os.ReadFile(Path("test/last-release"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.TrimSpace(string(text))
 }
 
 // Path returns the absolute path of a file in the repository, which may not exist.

@@ -35,7 +35,7 @@ func TestLastReleaseStillHolds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it builds the meshctl of two revisions")
 	}
-	last := strings.TrimSpace(string(must(os.ReadFile(root + "/test/last-release"))))
+	last := need.LastRelease(t)
 	need.Tool(t, last) // a shallow clone does not have that revision
 	revision := cmp.Or(*release, last)
 	now := extract(t, root)

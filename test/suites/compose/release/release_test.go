@@ -37,9 +37,7 @@ func commands(files ...string) []string {
 // needPrograms returns the paths of meshctl of the last release and of this tree.
 func needPrograms(t *testing.T) (release, current string) {
 	t.Helper()
-	revision, err := os.ReadFile(need.Path("test/last-release"))
-	must(t, err)
-	return need.Tool(t, strings.TrimSpace(string(revision))+"/meshctl"), need.Path("bin/meshctl") // make tools builds both
+	return need.Tool(t, need.LastRelease(t)+"/meshctl"), need.Path("bin/meshctl") // make tools builds both
 }
 
 // deploy runs a program against a manager with some objects, and returns the objects that it then has.
