@@ -174,7 +174,7 @@ func (r *reconciler) scaleDown(slots []*slot, want int) (kept, surplus []*slot) 
 	return kept, slices.Concat(surplus, waiting)
 }
 
-// splitWaiting takes up to limit slots out that wait for a database server, if another slot on their node does not.
+// splitWaiting separates up to limit slots that wait for a database server, on nodes where another slot may be that server.
 func splitWaiting(slots []*slot, limit int) (others, waiting []*slot) {
 	served := map[string]bool{}
 	for _, s := range slots {
