@@ -32,6 +32,8 @@ vm      qemu-system-x86_64   qemu-system-x86   runs tests on other kernels
 vm      virtiofsd            virtiofsd         shares this machine's files with virtual machines
 vm      modprobe             kmod              finds the modules of other kernels
 vm      xz                   xz-utils          unpacks the modules of other kernels
+vm      ethtool              ethtool           switches off the offloads of virtual cables
+arm64   qemu-system-aarch64  qemu-system-arm   runs tests and the package on arm64
 hosts   systemd-nspawn       systemd-container boots test machines
 disks   mkfs.ext4            e2fsprogs         the drills fill and unmount small disks
 zstd    zstd                 zstd              the search of logs is compared with it

@@ -2,9 +2,11 @@
 # Runs a command for which apt knows the packages of one suite of Debian, and no others. The machine's own package lists are not changed.
 #
 #	suite.sh bookworm test/tools/unpack.sh FOLDER PACKAGE...
+#	suite.sh trixie:arm64 COMMAND...    the packages of another architecture
 set -euo pipefail
 suite=${1:?usage: suite.sh SUITE COMMAND...}
-state=${XDG_CACHE_HOME:-~/.cache}/meshd/debs/$suite
+state=${XDG_CACHE_HOME:-~/.cache}/meshd/debs/${suite/:/-}
+IFS=: read -r suite architecture <<<"$suite"
 keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 [ -e $keyring ] && command -v apt-get >/dev/null || { echo "suite.sh: packages of Debian $suite need apt-get and the package debian-archive-keyring" >&2; exit 1; }
 
@@ -24,6 +26,7 @@ update() {
 		Acquire::Languages "none";
 		Acquire::AllowReleaseInfoChange "true"; // testing gets a new code name with each release
 		APT::Sandbox::User "root";
+		${architecture:+APT::Architecture \"$architecture\"; APT::Architectures \"$architecture\";}
 	END
 	apt-get -q --error-on=any -o Dir::Cache::pkgcache=pkgcache.bin update >/dev/null && touch "$state/updated"
 }

@@ -1,123 +1,120 @@
-// Package guest is the init process of the virtual machine of a test, and defines the names that it shares with the host. It mounts
-// an overlay in memory on the host's files and the usual kernel file systems, runs one program, reports its exit status and powers the machine off.
+// Package guest is the init process of a virtual machine for tests, and defines what it shares with the host. It mounts an overlay in
+// memory on the host's files and the usual kernel file systems. It then serves the calls of an Agent on a serial port.
 package guest
 
 import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/rpc"
 	"os"
 	"os/exec"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
-// Names of the virtio ports and the file system that guest and host share, and of files in the initramfs.
+// Names of the virtio port and the file system that guest and host share, and of files in the initramfs.
 const (
-	OutputPort  = "output" // the program's output
-	StatusPort  = "status" // Begun, followed by the program's exit status in decimal
-	Begun       = "begun"  // written just before the program starts
-	RootTag     = "root"   // virtiofs tag of the host's file system
+	AgentPort   = "agent" // has one byte when the guest is ready, and then the calls of the Agent
+	RootTag     = "root"  // virtiofs tag of the host's file system
 	Init        = "init"
 	EarlyFolder = "early"
-	TaskFile    = "task.json"
+	SetupFile   = "setup.json"
 )
+
+// Disk is a directory in which overlayfs works, as engines need for their layers. It does not work on top of the root's overlayfs.
+const Disk = "/var/lib/meshd-lab"
 
 // Folders returns the directories of the initramfs. All but EarlyFolder are mount points.
 func Folders() []string {
 	return []string{"dev", "proc", "sys", "host", "layer", "root", EarlyFolder}
 }
 
-// Task describes what the guest runs.
-type Task struct {
-	Early       []string // kernel modules in the initramfs, in load order
-	Modules     string   // directory with all modules of the kernel, in the host's file system
-	Folder      string   // working directory of the program
-	Command     []string
-	Environment []string
+// Setup describes how the guest starts. Its paths, except for Early, are those of the host.
+type Setup struct {
+	Early   []string // kernel modules in the initramfs, in load order
+	Modules string   // directory with all modules of the kernel
+	// System has the programs of another architecture, which replace the host's files. Of those, only Project remains.
+	// It is empty for a guest of the host's architecture.
+	System, Project string
+	Folder          string // working directory of all programs
+	Environment     []string
 }
 
-// cannotRun is the exit status if the program could not be started, the same as that of env(1).
-const cannotRun = 126
+// agentArgument makes the init program serve the Agent.
+const agentArgument = "agent"
 
-// Main runs the task and powers the machine off.
+// IsInit reports whether this process was started as the init program of a guest.
+func IsInit() bool { return os.Args[0] == "/"+Init }
+
+// Main runs the guest, and does not return. Errors go to the console, which the host prints if it gets no response.
 func Main() {
-	if err := run(); err != nil {
-		fmt.Println("init:", err) // goes to the console, which the host prints if it receives no status
+	run := boot
+	if len(os.Args) > 1 && os.Args[1] == agentArgument {
+		run = serve
 	}
-	unix.Sync()
+	fmt.Println("init:", run())
 	_ = unix.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF)
+	select {}
 }
 
-func run() error {
-	text, err := os.ReadFile("/" + TaskFile)
+// boot starts the agent in a process of its own. The init process must reap all orphans, and would take the statuses of its programs.
+func boot() error {
+	text, err := os.ReadFile("/" + SetupFile)
 	if err != nil {
 		return err
 	}
-	var task Task
-	if err := json.Unmarshal(text, &task); err != nil {
+	var setup Setup
+	if err := json.Unmarshal(text, &setup); err != nil {
 		return err
 	}
-	for _, module := range task.Early {
+	for _, module := range setup.Early {
 		if err := load("/" + module); err != nil {
 			return fmt.Errorf("load %s: %w", module, err)
 		}
 	}
-	if err := mountAll(task.Modules); err != nil {
+	if err := setup.mountAll(); err != nil {
 		return err
 	}
-	output, err := port(OutputPort)
-	if err != nil {
+	agent := &exec.Cmd{
+		Path: "/proc/self/exe", Args: []string{os.Args[0], agentArgument},
+		Dir: setup.Folder, Env: setup.Environment, Stdout: os.Stdout, Stderr: os.Stderr,
+	}
+	if err := agent.Start(); err != nil {
 		return err
 	}
-	report, err := port(StatusPort)
-	if err != nil {
-		return err
-	}
-	if _, err := fmt.Fprintln(report, Begun); err != nil {
-		return err
-	}
-	status, err := task.run(output)
-	if err != nil {
-		fmt.Fprintln(output, "vm:", err)
-		status = cannotRun
-	}
-	_, err = report.WriteString(strconv.Itoa(status))
-	return err
-}
-
-// run runs the program until it exits. As the init process it also reaps orphaned processes.
-func (t Task) run(output *os.File) (int, error) {
-	for _, variable := range t.Environment {
-		if name, value, ok := strings.Cut(variable, "="); ok {
-			os.Setenv(name, value) // exec.Command searches the PATH of the host
+	for {
+		pid, err := unix.Wait4(-1, nil, 0, nil)
+		switch {
+		case pid == agent.Process.Pid:
+			return errors.New("the agent has ended")
+		case err != nil && !errors.Is(err, unix.EINTR):
+			return err
 		}
 	}
-	if text, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
-		return 0, fmt.Errorf("ip link set lo up: %w: %s", err, text)
+}
+
+func serve() error {
+	text, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("ip link set lo up: %w: %s", err, strings.TrimSpace(string(text)))
 	}
 	// The Docker Engine enables forwarding, too. New namespaces inherit the setting, and the load balancer of Swarm relies on it in its own.
 	if err := os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0); err != nil {
-		return 0, err
+		return err
 	}
-	program := exec.Command(t.Command[0], t.Command[1:]...)
-	program.Dir, program.Stdout, program.Stderr = t.Folder, output, output
-	if err := program.Start(); err != nil {
-		return 0, err
+	host, err := port(AgentPort)
+	if err != nil {
+		return err
 	}
-	for {
-		var status unix.WaitStatus
-		pid, err := unix.Wait4(-1, &status, 0, nil)
-		switch {
-		case errors.Is(err, unix.EINTR) || err == nil && pid != program.Process.Pid:
-		case err != nil:
-			return 0, err
-		case status.Signaled():
-			return 128 + int(status.Signal()), nil
-		default:
-			return status.ExitStatus(), nil
-		}
+	server := rpc.NewServer()
+	if err := server.Register(&Agent{}); err != nil {
+		return err
 	}
+	if _, err := host.Write([]byte{0}); err != nil {
+		return err
+	}
+	server.ServeConn(host)
+	return errors.New("the host has closed its port")
 }

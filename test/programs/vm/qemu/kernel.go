@@ -1,4 +1,4 @@
-package main
+package qemu
 
 import (
 	"context"
@@ -12,12 +12,14 @@ import (
 
 // kernel is a kernel that kernel.sh has downloaded.
 type kernel struct {
+	project string // root directory of this Go module
 	folder  string // content of the package
 	image   string // boot image
 	modules string // absolute path of the modules
+	arch    architecture
 }
 
-// findKernel returns the kernel with the given version. kernel.sh downloads it if necessary.
+// findKernel returns the kernel with the given name. kernel.sh downloads it if necessary.
 func findKernel(ctx context.Context, name string) (kernel, error) {
 	root, err := moduleRoot(ctx)
 	if err != nil {
@@ -28,7 +30,8 @@ func findKernel(ctx context.Context, name string) (kernel, error) {
 	if err := fetch.Run(); err != nil {
 		return kernel{}, fmt.Errorf("%s: %w", fetch, err)
 	}
-	k := kernel{folder: filepath.Join(root, "build/vm", name)}
+	k := kernel{project: root, folder: filepath.Join(root, "build/vm", name)}
+	k.arch = architectureOf(name)
 	k.image = filepath.Join(k.folder, "vmlinuz")
 	modules, err := filepath.Glob(filepath.Join(k.folder, "lib/modules/*"))
 	if err != nil || len(modules) != 1 {

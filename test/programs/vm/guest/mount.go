@@ -24,7 +24,7 @@ func load(module string) error {
 }
 
 // mountAll makes an overlay of the host's file system and a tmpfs the root.
-func mountAll(modules string) error {
+func (s Setup) mountAll() error {
 	for _, m := range []struct{ kind, source, target string }{{"virtiofs", RootTag, "/host"}, {"tmpfs", "tmpfs", "/layer"}} {
 		if err := unix.Mount(m.source, m.target, m.kind, 0, ""); err != nil {
 			return fmt.Errorf("mount %s on %s: %w", m.kind, m.target, err)
@@ -35,8 +35,14 @@ func mountAll(modules string) error {
 			return err
 		}
 	}
-	if err := unix.Mount("overlay", "/root", "overlay", 0, "lowerdir=/host,upperdir=/layer/upper,workdir=/layer/work"); err != nil {
+	layers := "lowerdir=" + filepath.Join("/host", s.System) + ",upperdir=/layer/upper,workdir=/layer/work"
+	if err := unix.Mount("overlay", "/root", "overlay", 0, layers); err != nil {
 		return fmt.Errorf("mount the layer: %w", err)
+	}
+	if s.System != "" {
+		if err := bind(filepath.Join("/host", s.Project), filepath.Join("/root", s.Project)); err != nil {
+			return err
+		}
 	}
 	if err := os.Chdir("/root"); err != nil {
 		return err
@@ -56,7 +62,7 @@ func mountAll(modules string) error {
 		{"tmpfs", "/run"},
 		{"cgroup2", "/sys/fs/cgroup"},
 		{"bpf", "/sys/fs/bpf"},
-		{"tmpfs", "/var/lib/meshd-lab"}, // overlayfs, which engines use for layers, does not work on top of overlayfs
+		{"tmpfs", Disk},
 	} {
 		if err := os.MkdirAll(m.target, 0o755); err != nil {
 			return err
@@ -68,16 +74,19 @@ func mountAll(modules string) error {
 	if err := os.Symlink("/proc/self/fd", "/dev/fd"); err != nil {
 		return err
 	}
-	return bindModules(modules)
+	// The kernel calls modprobe, too.
+	return bind(s.Modules, filepath.Join("/lib/modules", filepath.Base(s.Modules)))
 }
 
-// bindModules mounts the kernel's modules where modprobe expects them. The kernel calls modprobe, too.
-func bindModules(modules string) error {
-	place := filepath.Join("/lib/modules", filepath.Base(modules))
-	if err := os.MkdirAll(place, 0o755); err != nil {
+// bind mounts a directory at another place, for reading only.
+func bind(source, target string) error {
+	if err := os.MkdirAll(target, 0o755); err != nil {
 		return err
 	}
-	return unix.Mount(modules, place, "", unix.MS_BIND, "")
+	if err := unix.Mount(source, target, "", unix.MS_BIND, ""); err != nil {
+		return fmt.Errorf("mount %s on %s: %w", source, target, err)
+	}
+	return unix.Mount("", target, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, "")
 }
 
 // port opens the virtio port with the given name. It waits until the kernel has found the device.
