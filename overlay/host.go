@@ -22,6 +22,8 @@ type hostInfo struct {
 	// underlay are the indexes of the Ethernet devices on which clients reach the node: those
 	// to the world, and the engine's bridges.
 	underlay []int
+	// bridges are those of underlay that are bridges.
+	bridges []int
 	// layer3 are the indexes of other programs' devices without an Ethernet header, such as those of VPNs. Clients reach the node there, too.
 	layer3 []int
 	// source is the address that this node advertises, if the machine has it. Behind NAT it is invalid.

@@ -63,6 +63,9 @@ func (k *linuxKernel) underlay(host *hostInfo, devices map[int]link.Device, loca
 	for _, index := range slices.Concat(k.outside, k.addressed) {
 		if d := devices[index]; d.Uplink() && d.Ethernet && !slices.Contains(host.underlay, index) {
 			host.underlay = append(host.underlay, index)
+			if d.Bridge {
+				host.bridges = append(host.bridges, index)
+			}
 		}
 	}
 	return nil

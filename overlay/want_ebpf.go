@@ -2,6 +2,7 @@ package overlay
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
@@ -59,6 +60,17 @@ func wantPrograms(w object.Set, s State, host hostInfo) {
 	}
 	if host.loopback != 0 {
 		w[object.Hook{Hook: datapath.Hook{Program: datapath.Local, Ifindex: host.loopback}}] = object.Present{}
+	}
+	wantScrubbed(w, host)
+}
+
+// wantScrubbed adds the devices whose packets the node's stack may have handled before a program sees them (datapath/bpf/scrub.h).
+// Those on lo have a route, and br_netfilter tracks those on bridges. Devices without Ethernet may be those of IPsec.
+func wantScrubbed(w object.Set, host hostInfo) {
+	for _, index := range slices.Concat([]int{host.loopback}, host.bridges, host.layer3) {
+		if index != 0 {
+			w[object.Scrubbed{Ifindex: uint32(index)}] = object.Present{}
+		}
 	}
 }
 

@@ -44,6 +44,8 @@ type Datapath struct {
 	// with the device for each.
 	OnLink Table[Addr, OnLink]
 	Direct Table[Addr, uint32]
+	// Scrubbed are the indexes of the devices whose packets the kernel must scrub before a container gets them (bpf/scrub.h).
+	Scrubbed Table[uint32, uint32]
 	// Answers are written by the programs. They are the times of each peer's last answer to a probe, in
 	// nanoseconds of the monotonic clock.
 	Answers  Table[Addr, uint64]

@@ -32,6 +32,7 @@ func Load(dir string) (*Datapath, error) {
 	d.Subnets = Table[SubnetKey, uint32]{"subnets", d.obj.MeshSubnets}
 	d.Ranges = Table[RangeKey, Endpoint]{"ranges", d.obj.MeshRanges}
 	d.Peers = Table[Addr, uint32]{"peers", d.obj.MeshPeers}
+	d.Scrubbed = Table[uint32, uint32]{"scrubbed", d.obj.MeshScrubbed}
 	d.Direct = Table[Addr, uint32]{"direct", d.obj.MeshDirect}
 	d.OnLink = Table[Addr, OnLink]{"onlink", d.obj.MeshOnlink}
 	d.Answers = Table[Addr, uint64]{"answers", d.obj.MeshAnswers}

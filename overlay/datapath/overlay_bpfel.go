@@ -38,6 +38,7 @@ const (
 	overlayMapMeshQueries       = "mesh_queries"
 	overlayMapMeshRanges        = "mesh_ranges"
 	overlayMapMeshRequired      = "mesh_required"
+	overlayMapMeshScrubbed      = "mesh_scrubbed"
 	overlayMapMeshSelf          = "mesh_self"
 	overlayMapMeshSenders       = "mesh_senders"
 	overlayMapMeshSource        = "mesh_source"
@@ -147,6 +148,7 @@ type overlayMapSpecs struct {
 	MeshQueries       *ebpf.MapSpec `ebpf:"mesh_queries"`
 	MeshRanges        *ebpf.MapSpec `ebpf:"mesh_ranges"`
 	MeshRequired      *ebpf.MapSpec `ebpf:"mesh_required"`
+	MeshScrubbed      *ebpf.MapSpec `ebpf:"mesh_scrubbed"`
 	MeshSelf          *ebpf.MapSpec `ebpf:"mesh_self"`
 	MeshSenders       *ebpf.MapSpec `ebpf:"mesh_senders"`
 	MeshSource        *ebpf.MapSpec `ebpf:"mesh_source"`
@@ -204,6 +206,7 @@ type overlayMaps struct {
 	MeshQueries       *ebpf.Map `ebpf:"mesh_queries"`
 	MeshRanges        *ebpf.Map `ebpf:"mesh_ranges"`
 	MeshRequired      *ebpf.Map `ebpf:"mesh_required"`
+	MeshScrubbed      *ebpf.Map `ebpf:"mesh_scrubbed"`
 	MeshSelf          *ebpf.Map `ebpf:"mesh_self"`
 	MeshSenders       *ebpf.Map `ebpf:"mesh_senders"`
 	MeshSource        *ebpf.Map `ebpf:"mesh_source"`
@@ -237,6 +240,7 @@ func (m *overlayMaps) Close() error {
 		m.MeshQueries,
 		m.MeshRanges,
 		m.MeshRequired,
+		m.MeshScrubbed,
 		m.MeshSelf,
 		m.MeshSenders,
 		m.MeshSource,

@@ -30,6 +30,8 @@ type Device struct {
 	VXLANPort uint16
 	// WireGuard is set for the overlay's own WireGuard devices.
 	WireGuard bool
+	// Bridge is set for Linux bridges.
+	Bridge bool
 	// Silent devices send no ARP or neighbour solicitations (IFF_NOARP).
 	Silent bool
 	// ManyMACs says that frames may leave with other source MAC addresses than MAC.

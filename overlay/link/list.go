@@ -95,6 +95,7 @@ func deviceOf(l netlink.Link, manyMACs bool) Device {
 		Name: a.Name, Index: a.Index, MTU: a.MTU, Alias: a.Alias, NetNsID: a.NetNsID,
 		Up: a.Flags&net.FlagUp != 0, Silent: a.RawFlags&unix.IFF_NOARP != 0,
 		Ethernet: a.EncapType == "ether", WireGuard: strings.HasPrefix(a.Name, WireGuardPrefix), ManyMACs: manyMACs,
+		Bridge: l.Type() == "bridge",
 	}
 	if len(a.HardwareAddr) == len(d.MAC) {
 		d.MAC = [6]byte(a.HardwareAddr)

@@ -27,6 +27,7 @@ type (
 	Switches    struct{}                           // uint32
 	Slot        struct{ Slot uint32 }              // Present
 	Hook        struct{ Hook datapath.Hook }       // Present
+	Scrubbed    struct{ Ifindex uint32 }           // Present
 )
 
 func (Settings) rank() rank { return rankSettings }
@@ -134,6 +135,13 @@ func (o Direct) describe() (kind, name string) {
 	return "direct", "direct routing to peer " + o.Addr.Netip().String()
 }
 
+func (Scrubbed) rank() rank                      { return rankScrubbed }
+func (o Scrubbed) put(k *Kernel, _ any) error    { return k.EBPF.Scrubbed.Put(o.Ifindex, 1) }
+func (o Scrubbed) remove(k *Kernel, _ any) error { return k.EBPF.Scrubbed.Delete(o.Ifindex) }
+func (o Scrubbed) describe() (kind, name string) {
+	return "settings", fmt.Sprintf("scrubbing of packets from device %d", o.Ifindex)
+}
+
 func (Switches) rank() rank                    { return rankSwitches }
 func (Switches) put(k *Kernel, v any) error    { return k.EBPF.Switches.Put(0, v.(uint32)) }
 func (Switches) remove(k *Kernel, _ any) error { return k.EBPF.Switches.Put(0, 0) }
@@ -214,6 +222,7 @@ func (k *Kernel) readTables(current Set) error {
 				current[Switches{}] = v
 			}
 		}),
+		readTable(k.EBPF.Scrubbed, func(index, _ uint32) { current[Scrubbed{index}] = Present{} }),
 		readTable(k.EBPF.Peers, func(a datapath.Addr, _ uint32) { current[Peer{a}] = Present{} }),
 	)
 }

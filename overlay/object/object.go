@@ -70,6 +70,7 @@ const (
 	rankTunnelMTU
 	rankSlot
 	rankHook
+	rankScrubbed // the programs of earlier versions on containers' interfaces would drop such packets
 	rankNeighbour
 	rankRoute
 	rankInsideRoute

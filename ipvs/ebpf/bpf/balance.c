@@ -45,6 +45,8 @@ int balance_underlay(struct __sk_buff *skb)
 SEC("tc")
 int balance_local(struct __sk_buff *skb)
 {
+	if (skb->mark == LEAVING_MARK)
+		return leave(skb);
 	if (skb->mark == RESET_MARK)
 		return give_up(skb);
 	if (skb->mark == RETRY_MARK && container_of_syn(skb)) /* it passes the guard and policy again */

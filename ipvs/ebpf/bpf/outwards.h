@@ -21,6 +21,31 @@ static __always_inline int to_self(struct __sk_buff *skb)
 }
 
 /*
+ * Without a next hop, bpf_redirect_neigh replaces the packet's route. Kernels before late 2025 do not free the former one, and every
+ * packet from the tunnel has its metadata there. So such a packet first passes the ingress of lo, which frees that. It has this mark
+ * meanwhile, and its device in place of the source MAC.
+ */
+#define LEAVING_MARK 0x6d6c6576
+
+static __always_inline int leave_by(struct __sk_buff *skb, __u32 ifindex)
+{
+	int sent = to_self(skb);
+
+	skb->mark = LEAVING_MARK;
+	return bpf_skb_store_bytes(skb, ETH_ALEN, &ifindex, sizeof(ifindex), 0) ? drop(DROP_REWRITE) : sent;
+}
+
+/* leave sends a packet of leave_by on. */
+static __always_inline int leave(struct __sk_buff *skb)
+{
+	__u32 ifindex = 0;
+
+	skb->mark = 0;
+	bpf_skb_load_bytes(skb, ETH_ALEN, &ifindex, sizeof(ifindex));
+	return bpf_redirect_neigh(ifindex, 0, 0, 0);
+}
+
+/*
  * too_long sends the task an ICMP error with the MTU of the path to its client. The error enters on lo, and reaches the task like one from a
  * router. This function and outwards are verified by themselves, see choose. Neither calls the other: their stacks together would be too large.
  */
@@ -74,8 +99,11 @@ __noinline int outwards(struct __sk_buff *skb)
 		return -(int)fib.mtu_result;
 	if (found == BPF_FIB_LKUP_RET_BLACKHOLE || found == BPF_FIB_LKUP_RET_UNREACHABLE || found == BPF_FIB_LKUP_RET_PROHIBIT)
 		return TC_ACT_SHOT; /* a route says so (ip-route(8)) */
+	/* bpf_redirect_neigh replaces the MACs without updating the sum, up to Linux 7.2. A client behind a veth pair would use that sum. */
+	if (!skb->gso_size && has_sum(skb))
+		forget_sum(skb);
 	if (found != BPF_FIB_LKUP_RET_SUCCESS && found != BPF_FIB_LKUP_RET_NO_NEIGH)
-		return bpf_redirect_neigh(s->ifindex, 0, 0, 0);
+		return leave_by(skb, s->ifindex);
 	hop.nh_family = fib.family;
 	__builtin_memcpy(hop.ipv6_nh, fib.ipv6_dst, sizeof(hop.ipv6_nh));
 	return bpf_redirect_neigh(fib.ifindex, &hop, sizeof(hop), 0);

@@ -43,22 +43,31 @@ static __always_inline int set_addr(struct __sk_buff *skb, const struct packet *
 	return bpf_skb_store_bytes(skb, off, &to, 4, 0);
 }
 
-/*
- * sum_changed updates a transport checksum for a changed IPv6 address. The flag SUM_IPV6 tells the kernel
- * that no header checksum changes in return. Kernels that do not know it verify the
- * checksum of such packets again.
- */
-#define SUM_IPV6 (1 << 7) /* BPF_F_IPV6, Linux 6.16 */
+/* has_sum reports whether the kernel keeps a sum of the whole packet (CHECKSUM_COMPLETE), which must follow each change. */
+static __always_inline int has_sum(struct __sk_buff *skb)
+{
+	return bpf_csum_update(skb, 0) >= 0;
+}
 
+/* forget_sum makes the kernel forget that sum. Only a change of the length has this effect. It returns non-zero for a packet that is too long. */
+static __always_inline int forget_sum(struct __sk_buff *skb)
+{
+	__u32 length = skb->len;
+
+	return bpf_skb_change_tail(skb, length + 1, 0) || bpf_skb_change_tail(skb, length, 0);
+}
+
+/*
+ * sum_changed updates a transport checksum for a changed IPv6 address. The two changes cancel each other in the sum of the whole packet.
+ * With BPF_F_PSEUDO_HDR, the kernel would change that sum as for IPv4. The flag BPF_F_IPV6 prevents that only from Linux 6.16 on.
+ */
 static __always_inline int sum_changed(struct __sk_buff *skb, int sum, const struct mesh_addr *from, const struct mesh_addr *to, __u64 flags)
 {
 	__s64 diff = bpf_csum_diff((__be32 *)from, sizeof(*from), (__be32 *)to, sizeof(*to), 0);
 
 	if (diff < 0)
 		return -1;
-	if (!bpf_l4_csum_replace(skb, sum, 0, diff, flags | SUM_IPV6))
-		return 0;
-	return bpf_l4_csum_replace(skb, sum, 0, diff, flags);
+	return bpf_l4_csum_replace(skb, sum, 0, diff, has_sum(skb) ? flags & ~BPF_F_PSEUDO_HDR : flags);
 }
 
 static __always_inline int set_addr6(struct __sk_buff *skb, const struct packet *p, int off, const struct mesh_addr *from, const struct mesh_addr *to)

@@ -237,19 +237,15 @@ static __always_inline __u16 note_device(struct __sk_buff *skb, struct scratch *
 }
 
 /*
- * forget_sum makes the kernel forget a sum of the whole packet, which it has from connection tracking. The copy to lo decrements the hop limit
- * of IPv6 without updating that sum, so a task would drop the datagram. Only a change of the length has this effect. A packet that is too long
- * for that gets its sum corrected, which would be wrong on a kernel that does so itself. Verified by itself, see choose.
+ * mend_sum handles a sum of the whole packet, which the kernel has from connection tracking. The copy to lo decrements the hop limit
+ * of IPv6 without updating that sum, so a task would drop the datagram. A packet that is too long to lose its sum gets it corrected,
+ * which would be wrong on a kernel that does so itself. Verified by itself, see choose.
  */
-__noinline int forget_sum(struct __sk_buff *skb)
+__noinline int mend_sum(struct __sk_buff *skb)
 {
-	__u32 length = skb->len;
-
-	if (bpf_csum_update(skb, 0) < 0)
-		return 0;
-	if (bpf_skb_change_tail(skb, length + 1, 0))
-		return bpf_csum_update(skb, ~(__u32)bpf_htons(1)) < 0;
-	return bpf_skb_change_tail(skb, length, 0);
+	if (has_sum(skb) && forget_sum(skb))
+		bpf_csum_update(skb, ~(__u32)bpf_htons(1));
+	return 0;
 }
 
 /*
@@ -301,7 +297,7 @@ static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u
 	if (too_long && !s->admitted)
 		return too_big(skb, &s->p, limit);
 	if (s->admitted && s->p.v6 && !skb->gso_size)
-		forget_sum(skb);
+		mend_sum(skb);
 	note = note_of(s, f);
 	if (rewrite(skb, &s->p, f))
 		return drop(DROP_REWRITE);

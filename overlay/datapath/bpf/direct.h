@@ -35,6 +35,12 @@ static __always_inline int no_mac(const __u8 *m)
 	return (m[0] | m[1] | m[2] | m[3] | m[4] | m[5]) == 0;
 }
 
+/*
+ * A length that fits every route. With a length of zero, bpf_fib_lookup compares the packet with the MTU of the route's device, and
+ * Linux 6.12 does not check whether that device still exists.
+ */
+#define ANY_LENGTH 1
+
 /* ask_way asks the kernel's neighbour table for the MAC of a peer with an IPv4 address. */
 static __always_inline int ask_way(struct __sk_buff *skb, const struct mesh_addr *peer, struct way *way)
 {
@@ -43,11 +49,13 @@ static __always_inline int ask_way(struct __sk_buff *skb, const struct mesh_addr
 	fib.family = AF_INET;
 	fib.ifindex = way->ifindex;
 	fib.ipv4_dst = peer->w[3];
+	fib.tot_len = ANY_LENGTH;
 	if (bpf_fib_lookup(skb, &fib, sizeof(fib), BPF_FIB_LOOKUP_OUTPUT) != BPF_FIB_LKUP_RET_SUCCESS)
 		return -1;
 	__builtin_memcpy(way->mac, fib.dmac, 6);
 	__builtin_memcpy(way->own, fib.smac, 6);
-	return fib.ifindex == way->ifindex && fib.ipv4_dst == peer->w[3] ? 0 : -1;
+	/* Before Linux 6.1.15, a neighbour that has failed is a success without a MAC. */
+	return fib.ifindex == way->ifindex && fib.ipv4_dst == peer->w[3] && !no_mac(way->mac) ? 0 : -1;
 }
 
 /*
@@ -109,7 +117,7 @@ static __always_inline int send_direct(struct __sk_buff *skb, const struct mesh_
 /* leaves_by reports whether a packet with these addresses that arrived on the device would leave through the same device. */
 static __always_inline int leaves_by(struct __sk_buff *skb, const struct packet *p, __u32 ifindex)
 {
-	struct bpf_fib_lookup fib = { .ifindex = ifindex };
+	struct bpf_fib_lookup fib = { .ifindex = ifindex, .tot_len = skb->gso_size ? ANY_LENGTH : skb->len - ETH_HLEN };
 	int found;
 
 	if (p->v6) {

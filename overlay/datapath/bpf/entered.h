@@ -47,6 +47,7 @@ static __always_inline int to_balancer(struct __sk_buff *skb, __u32 vni, const s
 	/* The balancer would take this MAC for a note of an entry node: see hook.h. */
 	if (source_mac[2] == 0xd5 && source_mac[3] == 0 && bpf_skb_store_bytes(skb, offsetof(struct ethhdr, h_source), none, sizeof(none), 0))
 		return drop(DROP_NOT_IP);
+	untag(skb);
 	mark(skb, vni, peer);
 	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_TUNNEL);
 	return drop(DROP_ISOLATED);

@@ -136,12 +136,15 @@ static __always_inline int from_known(struct __sk_buff *skb)
 SEC("tc")
 int from_container(struct __sk_buff *skb)
 {
-	int sent = skb->vlan_present ? -1 : from_known(skb);
 	struct mesh_addr none = {};
 	struct iface *in;
 	struct packet p;
 	__u32 ifindex, required;
+	int sent;
 
+	if (skb->mark == SCRUBBED_MARK)
+		return scrubbed(skb);
+	sent = skb->vlan_present ? -1 : from_known(skb);
 	if (sent >= 0)
 		return sent;
 	skb = again(skb);

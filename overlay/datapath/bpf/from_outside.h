@@ -20,6 +20,7 @@ static __always_inline int forward_node(struct __sk_buff *skb)
 	self = bpf_map_lookup_elem(&mesh_self, &zero);
 	if (!self)
 		return TCX_NEXT;
+	untag(skb);
 	clamp_mss(skb, skb->protocol == bpf_htons(ETH_P_IPV6));
 	if (verdict != MESH_TO_NODE) {
 		if (parse(skb, &p))
@@ -136,6 +137,7 @@ static __always_inline int from_link(struct __sk_buff *skb)
 	node = from->node;
 	if (!is_sender(skb, &node, p.source_mac))
 		return drop(DROP_UNKNOWN_PEER);
+	untag(skb);
 	mark(skb, *vni, &node);
 	return pass_from_peer(skb);
 }

@@ -79,6 +79,27 @@ __noinline int resize(struct __sk_buff *skb, __u32 length)
 	return end > length;
 }
 
+/* More than the headers before a transport header, and a small step after that. */
+#define PAST_HEADERS 128
+#define SECOND_STEP 4
+
+/*
+ * cancel_offload withdraws a packet's request that the device completes its TCP or UDP checksum (CHECKSUM_PARTIAL). Merged packets and
+ * those of containers have one. The device would write that checksum into the ICMP error that replaces the packet.
+ *
+ * No helper does this. But the kernel drops the request when the transport header is removed, as for the outer one of a tunnel.
+ * Before Linux 6.1.3, it notices that only at the next removal. The packet keeps its MACs, and loses all else.
+ */
+__noinline int cancel_offload(struct __sk_buff *skb)
+{
+	bpf_skb_change_tail(skb, ETH_HLEN + PAST_HEADERS + SECOND_STEP + sizeof(struct ipv6hdr), 0);
+	if (skb->len < ETH_HLEN + PAST_HEADERS + SECOND_STEP + sizeof(struct ipv6hdr))
+		return 0; /* see resize */
+	if (bpf_skb_adjust_room(skb, -PAST_HEADERS, BPF_ADJ_ROOM_MAC, 0) || bpf_skb_adjust_room(skb, -SECOND_STEP, BPF_ADJ_ROOM_MAC, 0))
+		return -1;
+	return bpf_skb_adjust_room(skb, PAST_HEADERS + SECOND_STEP, BPF_ADJ_ROOM_MAC, 0); /* the offsets of the headers are right again */
+}
+
 /* ip_header fills in the IPv4 header of an answer. length is that of the whole packet. */
 static __always_inline void ip_header(struct iphdr *ip, const struct mesh_addr *from, const struct mesh_addr *to, __u8 proto, __u16 length)
 {
@@ -145,7 +166,7 @@ static __always_inline int into_error6(struct __sk_buff *skb, const struct mesh_
 	ip6_header(&u.ip, from, to, IPPROTO_ICMPV6, length);
 	u.icmp = icmp;
 	u.icmp.checksum = fold(bpf_csum_diff(0, 0, (__be32 *)&u.icmp, length, pseudo6_sum(from, to, IPPROTO_ICMPV6, length)));
-	if (resize(skb, ETH_HLEN + sizeof(u.ip) + length) || swap_macs(skb))
+	if (cancel_offload(skb) || resize(skb, ETH_HLEN + sizeof(u.ip) + length) || swap_macs(skb))
 		return -1;
 	return bpf_skb_store_bytes(skb, ETH_HLEN, &u, sizeof(u.ip) + length, 0);
 }
@@ -160,7 +181,7 @@ static __always_inline int into_error4(struct __sk_buff *skb, const struct mesh_
 	ip_header(&u.ip, from, to, IPPROTO_ICMP, sizeof(u));
 	u.icmp = icmp;
 	u.icmp.checksum = fold(bpf_csum_diff(0, 0, (__be32 *)&u.icmp, sizeof(u) - sizeof(u.ip), 0));
-	if (resize(skb, ETH_HLEN + sizeof(u)) || swap_macs(skb))
+	if (cancel_offload(skb) || resize(skb, ETH_HLEN + sizeof(u)) || swap_macs(skb))
 		return -1;
 	return bpf_skb_store_bytes(skb, ETH_HLEN, &u, sizeof(u), 0);
 }

@@ -11,7 +11,7 @@
 #ifndef MESH_KNOWN_H
 #define MESH_KNOWN_H
 
-#include "packet.h"
+#include "scrub.h"
 
 /* How long decisions and MACs of peers are kept. That is 4 to 40 ms, depending on the kernel's configuration. */
 #define KEPT_JIFFIES 4
@@ -51,7 +51,8 @@ struct decision {
 	__u32 vni;
 	struct mesh_addr node; /* that the packet is tunnelled to, or came from */
 	__u32 ifindex;         /* where the packet leaves; zero: through the tunnel */
-	__u32 here;            /* ifindex is the node's end of a container's interface */
+	__u16 here;            /* ifindex is the node's end of a container's interface */
+	__u16 scrub;           /* ... and the packet needs the detour of scrub.h */
 	__u8 macs[12];         /* of the frame, unless it is tunnelled */
 };
 
@@ -131,15 +132,13 @@ static __always_inline int same_tuple(const struct tuple *a, const struct tuple 
 /* send_frame sends the packet where its decision says, unless that is the tunnel. */
 static __always_inline int send_frame(struct __sk_buff *skb, const struct decision *d)
 {
-	__u32 ifindex = d->ifindex, here = d->here;
+	__u32 ifindex = d->ifindex, here = d->here, detour = d->scrub;
 
 	if (bpf_skb_store_bytes(skb, 0, d->macs, sizeof(d->macs), 0))
 		return drop(DROP_NO_ENDPOINT);
 	if (!here)
 		return bpf_redirect(ifindex, 0);
-	/* Before 6.15 the packet keeps the type it had on the first device, and is ignored. */
-	bpf_skb_change_type(skb, PACKET_HOST);
-	return bpf_redirect_peer(ifindex, 0);
+	return detour ? scrub(skb, ifindex) : to_peer(skb, ifindex);
 }
 
 /* again returns the packet's context in a form that compilers do not connect with earlier uses: the verifier refuses pointers into it. */
@@ -202,6 +201,7 @@ static __always_inline int send_and_keep(struct __sk_buff *skb, __u32 ifindex, _
 		.vni = MESH_CB_VNI(skb->cb[0]), .node = {{skb->cb[1], skb->cb[2], skb->cb[3], skb->cb[4]}}, .ifindex = ifindex, .here = here,
 	};
 
+	d.scrub = here && needs_scrub(skb);
 	__builtin_memcpy(d.macs, macs, sizeof(d.macs));
 	keep(skb, &d);
 	return send_frame(skb, &d);

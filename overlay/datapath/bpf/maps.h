@@ -216,6 +216,16 @@ struct {
 	__uint(pinning, LIBBPF_PIN_BY_NAME);
 } mesh_direct SEC(".maps");
 
+/* The node's devices whose packets may still have a route, a tracked connection or the state of IPsec: see scrub.h. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 4096);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, __u32);
+	__type(value, __u32);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+} mesh_scrubbed SEC(".maps");
+
 #define SWITCH_DIRECT 1 /* there may be entries in mesh_onlink */
 #define SWITCH_ANSWER 2 /* peers may send direct frames if they arrive: answer their probes */
 /* SWITCH_OUTPUT: see hook.h. */

@@ -59,10 +59,13 @@ static __always_inline int is_v4(const struct mesh_addr *a)
 	return a->w[0] == 0 && a->w[1] == 0 && a->w[2] == MESH_V4_PREFIX;
 }
 
-/* linear makes the headers directly readable. An IPv4 packet may be shorter than an IPv6 header. */
+/*
+ * linear makes the headers directly readable. It must pull no payload: kernels without the fix for CVE-2024-49978 crash when they
+ * split merged datagrams after that.
+ */
 static __always_inline void linear(struct __sk_buff *skb)
 {
-	const __u32 most = sizeof(struct ethhdr) + sizeof(struct ipv6hdr);
+	__u32 most = sizeof(struct ethhdr) + (skb->protocol == bpf_htons(ETH_P_IPV6) ? sizeof(struct ipv6hdr) : sizeof(struct iphdr));
 	void *data = (void *)(long)skb->data;
 	void *end = (void *)(long)skb->data_end;
 
@@ -105,6 +108,16 @@ static __always_inline int parse(struct __sk_buff *skb, struct packet *p)
 		return 0;
 	}
 	return -1;
+}
+
+/*
+ * untag removes the priority tag (VLAN ID 0) of a frame that the overlay takes from the node's device. The tag would go on into the tunnel
+ * or into WireGuard. Frames for the node keep theirs, since it may have a device for that VLAN.
+ */
+static __always_inline void untag(struct __sk_buff *skb)
+{
+	if (skb->vlan_present)
+		bpf_skb_vlan_pop(skb);
 }
 
 /* mark initialises what the balancer and the forwarding program read. */
