@@ -20,6 +20,7 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 
 	"github.com/meshd/meshd/internal/proc"
+	"github.com/meshd/meshd/internal/udpgso"
 	"github.com/meshd/meshd/overlay/wellknown"
 )
 
@@ -108,6 +109,9 @@ func serve(name, size string) error {
 	bind := conn.NewDefaultBind()
 	if name == wellknown.VPNTunnel {
 		bind = &serverBind{Bind: bind}
+	}
+	if udpgso.Broken() {
+		bind = unsegmented{bind}
 	}
 	dev := device.NewDevice(checksummed{t}, bind, logger)
 	defer dev.Close()

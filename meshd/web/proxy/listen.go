@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"strconv"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/udpgso"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/proxy/stall"
 )
@@ -116,6 +118,9 @@ func (p *Proxy) openQUIC(l *listener) error {
 	udp, err := net.ListenPacket("udp", l.tcp.Addr().String())
 	if err != nil {
 		return err
+	}
+	if udpgso.Broken() {
+		_ = os.Setenv("QUIC_GO_DISABLE_GSO", "true") // quic-go has no other switch, and reads this one for each socket
 	}
 	transport := quic.Transport{Conn: udp, ConnContext: p.clients.TrackQUIC, VerifySourceAddress: p.clients.VerifyAddress}
 	from, err := transport.Listen(p.quic.TLSConfig, p.quic.QUICConfig)
