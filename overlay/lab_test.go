@@ -33,6 +33,7 @@ import (
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/example"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/packets"
 )
 
 // The test binary is also the node daemon. With this variable set it serves commands from its standard input,
@@ -269,6 +270,7 @@ func (l *lab) namespace(kind string) string {
 	ns := fmt.Sprintf("ov%d-%d-%s%d", os.Getpid(), l.number, kind, l.seq)
 	l.sh("ip", "netns", "add", ns)
 	l.t.Cleanup(func() { _ = exec.Command("ip", "netns", "del", ns).Run() })
+	l.t.Cleanup(func() { packets.CheckChecksums(l.t, ns) })
 	l.ip(ns, "link", "set", "lo", "up")
 	return ns
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ipvstest"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/packets"
 )
 
 const (
@@ -97,6 +98,7 @@ func (r *rig) namespace(kind string) string {
 	ns := fmt.Sprintf("lvs%d-%s", os.Getpid(), kind)
 	r.sh("ip", "netns", "add", ns)
 	r.t.Cleanup(func() { _ = exec.Command("ip", "netns", "del", ns).Run() })
+	r.t.Cleanup(func() { packets.CheckChecksums(r.t, ns) })
 	r.sh("ip", "-n", ns, "link", "set", "lo", "up")
 	return ns
 }

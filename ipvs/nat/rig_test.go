@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ipvstest"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/packets"
 )
 
 // within runs f on a thread in a network namespace; sockets that f opens stay there.
@@ -70,6 +71,7 @@ func newRig(t *testing.T) *rig {
 	add := func(ns string) {
 		r.sh("ip", "netns", "add", ns)
 		t.Cleanup(func() { _ = exec.Command("ip", "netns", "del", ns).Run() })
+		t.Cleanup(func() { packets.CheckChecksums(t, ns) })
 		r.sh("ip", "-n", ns, "link", "set", "lo", "up")
 		r.sh("ip", "netns", "exec", ns, "sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0")
 	}

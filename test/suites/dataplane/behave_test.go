@@ -3,6 +3,7 @@ package dataplane
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -152,28 +153,29 @@ func (b *behaving) ends(s ipvstest.Session, what string) {
 	})
 }
 
-func (b *behaving) ledInside(c *task) {
-	b.t.Helper()
-	eventually.True(b.t, "IPVS is set up in a container", func() bool {
-		b.settle()
-		return b.hasIPVS(c)
+func (l *lab) ledInside(c *task) {
+	l.t.Helper()
+	eventually.True(l.t, "IPVS is set up in a container", func() bool {
+		l.settle()
+		return l.hasIPVS(c)
 	})
 }
 
 // hasIPVS reports whether a container's namespace has IPVS services.
-func (b *behaving) hasIPVS(c *task) bool {
-	b.t.Helper()
-	var text []byte
-	b.check(in(c.ns, func() (err error) {
-		text, err = os.ReadFile("/proc/thread-self/net/ip_vs")
-		return err
-	}))
-	return strings.Contains(string(text), "FWM")
+func (l *lab) hasIPVS(c *task) bool {
+	l.t.Helper()
+	return strings.Contains(l.sh("ip", "netns", "exec", c.ns, "sh", "-c", "cat /proc/net/ip_vs || true"), "FWM")
 }
 
 // live runs a process in a container, so that the overlay can find its namespace.
 func (l *lab) live(c *task) {
 	l.t.Helper()
+	if g := guestOf(c.ns); g != nil {
+		p, err := g.Start([]string{"ip", "netns", "exec", c.ns, "sleep", "infinity"}, nil, io.Discard, nil)
+		l.check(err)
+		l.t.Cleanup(p.Kill)
+		return
+	}
 	p := exec.Command("sleep", "infinity")
 	l.check(in(c.ns, p.Start))
 	l.t.Cleanup(func() { _, _ = p.Process.Kill(), p.Wait() })

@@ -43,6 +43,7 @@ func TestMain(m *testing.M) {
 	helpers := map[string]func([]string) error{
 		wireguard.HelperCommand: wireguard.Serve, multicast.Command: multicast.Serve,
 		standby.Command: func([]string) error { return nil }, // these tests would have to end it
+		errandCommand:   runErrand,
 	}
 	if len(os.Args) > 1 && helpers[os.Args[1]] != nil {
 		if err := helpers[os.Args[1]](os.Args[2:]); err != nil {
@@ -74,6 +75,8 @@ type request struct {
 	Hold     *holdCall
 	Stats    bool
 	Keys     bool
+	// Limited goes with IPVS; see lab.limited.
+	Limited bool
 }
 
 type response struct {
@@ -203,6 +206,9 @@ func handle(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, filter p
 	case q.Overlay != nil:
 		return r, o.Set(*q.Overlay)
 	case q.IPVS != nil:
+		if q.Limited {
+			q.IPVS.TunnelLimit = o.TunnelLimit()
+		}
 		return r, b.Set(*q.IPVS)
 	case q.Attach != nil:
 		r.Peer, err = o.Attach(*q.Attach)
@@ -239,15 +245,20 @@ func handle(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, filter p
 
 // daemon is the process that runs a node's overlay and balancer.
 type daemon struct {
-	cmd *exec.Cmd
-	in  *json.Encoder
-	out *bufio.Scanner
+	cmd  *exec.Cmd // nil in a guest
+	kill func()
+	in   *json.Encoder
+	out  *bufio.Scanner
 }
 
-func startDaemon(t *testing.T, ns, dir string, env []string) (*daemon, error) {
+func startDaemon(t *testing.T, n *node, env []string) (*daemon, error) {
+	env = append(env, daemonEnv+"="+n.dir)
+	if n.guest != nil {
+		return n.guest.startDaemon(t, n.ns, env)
+	}
 	cmd := exec.Command("/proc/self/exe")
-	cmd.Env = append(append(os.Environ(), daemonEnv+"="+dir), env...)
-	cmd.Stderr = &logWriter{t, ns}
+	cmd.Env = append(os.Environ(), env...)
+	cmd.Stderr = &logWriter{t, n.ns}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
@@ -257,13 +268,19 @@ func startDaemon(t *testing.T, ns, dir string, env []string) (*daemon, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := in(ns, cmd.Start); err != nil {
+	if err := in(n.ns, cmd.Start); err != nil {
 		return nil, err
 	}
-	d := &daemon{cmd, json.NewEncoder(stdin), bufio.NewScanner(stdout)}
+	d := &daemon{cmd: cmd, kill: func() { _, _ = cmd.Process.Kill(), cmd.Wait() }}
+	return d, d.connect(stdin, stdout)
+}
+
+// connect waits until the daemon is ready.
+func (d *daemon) connect(stdin io.Writer, stdout io.Reader) error {
+	d.in, d.out = json.NewEncoder(stdin), bufio.NewScanner(stdout)
 	d.out.Buffer(nil, 64<<20)
-	_, err = d.read()
-	return d, err
+	_, err := d.read()
+	return err
 }
 
 func (d *daemon) read() (r response, err error) {
@@ -289,11 +306,6 @@ func (d *daemon) pause() error {
 		return err
 	}
 	return unix.Waitid(unix.P_PID, d.cmd.Process.Pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
-}
-
-func (d *daemon) kill() {
-	_ = d.cmd.Process.Kill()
-	_ = d.cmd.Wait()
 }
 
 type logWriter struct {

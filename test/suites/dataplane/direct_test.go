@@ -87,7 +87,6 @@ func TestForgedFramesToPublishedPorts(t *testing.T) {
 	l.transport = overlay.TransportDirect
 	c := l.task(l.nodes[0])
 	l.settle()
-	const closedPort = taskPort + 1
 	received := map[uint16]net.PacketConn{}
 	for _, port := range []uint16{taskPort, closedPort} {
 		l.check(in(c.ns, func() (err error) {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,7 +16,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	machines "github.com/meshd/meshd/cmd/meshctl/lab" // the name lab is used by a type
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/datapath"
@@ -69,6 +69,10 @@ type lab struct {
 	transport overlay.Transport
 	// resolver is the port of the nodes' resolvers, or zero for 53.
 	resolver uint16
+	// If limited is set, the balancers refuse packets that do not fit into the tunnel, as in meshd. A first long datagram is lost then.
+	limited bool
+	// If faulty is set, the test disturbs the path, and SYNs may be lost.
+	faulty atomic.Bool
 }
 
 type node struct {
@@ -79,6 +83,8 @@ type node struct {
 	env []string
 	// keys contains its public WireGuard keys.
 	keys []wireguard.PublicKey
+	// guest is the virtual machine of the node and its containers, or nil.
+	guest *guest
 }
 
 // task is a container on the mesh network and on a user network.
@@ -108,22 +114,36 @@ func newMixedLab(t *testing.T, own [2][]string, env ...string) *lab {
 	l.hub = l.namespace("hub")
 	l.sh("ip", "-n", l.hub, "link", "add", "br0", "type", "bridge")
 	l.sh("ip", "-n", l.hub, "link", "set", "br0", "up")
-	l.client = l.namespace("client")
-	l.plug(l.client, clientAddr, clientSix)
+	l.addClient()
 	l.addNode(own[0])
 	l.addNode(own[1])
 	return l
 }
 
+func (l *lab) addClient() {
+	l.t.Helper()
+	l.client = l.namespace("client")
+	l.plug(l.client, clientAddr, clientSix)
+}
+
+// nextNode adds a node with its namespace and addresses to the lab.
+func (l *lab) nextNode(g *guest, env []string) *node {
+	l.t.Helper()
+	i := byte(len(l.nodes) + 1)
+	n := &node{ns: l.namespaceOn(g, "n"), guest: g, env: env}
+	n.addr, n.six = netip.AddrFrom4([4]byte{192, 0, 2, i}), netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: i})
+	l.nodes = append(l.nodes, n)
+	return n
+}
+
 func (l *lab) addNode(env []string) {
 	l.t.Helper()
-	i := byte(len(l.nodes))
-	n := &node{ns: l.namespace("n"), dir: l.t.TempDir(), env: env, addr: netip.AddrFrom4([4]byte{192, 0, 2, i + 1}), six: netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: i + 1})}
+	n := l.nextNode(nil, env)
+	n.dir = l.t.TempDir()
 	l.plug(n.ns, n.addr.String(), n.six.String())
-	l.nodes = append(l.nodes, n)
 	l.check(datapath.Mount(filepath.Join(n.dir, "bpf"))) // the daemon has its own mount namespace
 	l.t.Cleanup(func() {
-		n.daemon.kill()
+		n.kill()
 		_ = exec.Command("ip", "-n", n.ns, "link", "del", wireguard.DeviceName(0)).Run() // also ends its process
 		_ = unix.Unmount(filepath.Join(n.dir, "bpf"), unix.MNT_DETACH)
 	})
@@ -132,7 +152,7 @@ func (l *lab) addNode(env []string) {
 
 func (l *lab) start(n *node) {
 	l.t.Helper()
-	d, err := startDaemon(l.t, n.ns, n.dir, slices.Concat(l.env, n.env))
+	d, err := startDaemon(l.t, n, slices.Concat(l.env, n.env))
 	l.check(err)
 	n.daemon = d
 }
@@ -154,7 +174,7 @@ func (l *lab) task(n *node) *task {
 func (l *lab) taskOn(n *node, user bool) *task {
 	l.t.Helper()
 	i := byte(l.retired + len(l.tasks) + 2)
-	c := &task{ns: l.namespace("c"), node: n, mesh: netip.AddrFrom4([4]byte{10, 255, 0, i}), user: netip.AddrFrom4([4]byte{10, 0, 1, i})}
+	c := &task{ns: l.namespaceOn(n.guest, "c"), node: n, mesh: netip.AddrFrom4([4]byte{10, 255, 0, i}), user: netip.AddrFrom4([4]byte{10, 0, 1, i})}
 	mesh := []netip.Prefix{netip.PrefixFrom(c.mesh, 16)}
 	if l.dual {
 		c.six = netip.AddrFrom16([16]byte{0xfd, 15: i})
@@ -196,7 +216,7 @@ func (l *lab) settle() {
 	for _, n := range l.nodes {
 		o, b := l.overlayOf(n), l.balanceOf(n)
 		l.ask(n, request{Overlay: &o})
-		l.ask(n, request{IPVS: &b})
+		l.ask(n, request{IPVS: &b, Limited: l.limited})
 	}
 	if (l.encrypted || l.encryptedUser) && l.nodes[0].keys == nil {
 		for _, n := range l.nodes { // they have created their keys
@@ -302,18 +322,6 @@ func (l *lab) blame() {
 	}
 }
 
-// namespaces counts the namespaces of all labs, for unique names.
-var namespaces atomic.Int64
-
-func (l *lab) namespace(kind string) string {
-	l.t.Helper()
-	ns := fmt.Sprintf("dp%d-%s%d", os.Getpid(), kind, namespaces.Add(1))
-	l.sh("ip", "netns", "add", ns)
-	l.owner.Cleanup(func() { _ = exec.Command("ip", "netns", "del", ns).Run() })
-	l.sh("ip", "-n", ns, "link", "set", "lo", "up")
-	return ns
-}
-
 // plug connects a namespace to the bridge, with an address of each IP version.
 func (l *lab) plug(ns, addr, six string) {
 	l.t.Helper()
@@ -321,6 +329,18 @@ func (l *lab) plug(ns, addr, six string) {
 	up := fmt.Sprintf("p%d", l.seq)
 	l.sh("ip", "-n", l.hub, "link", "add", up, "type", "veth", "peer", "name", "eth0", "netns", ns)
 	l.sh("ip", "-n", l.hub, "link", "set", up, "master", "br0", "up")
+	l.address(ns, addr, six)
+}
+
+// ports returns the bridge's ends of all links.
+func (l *lab) ports() []string {
+	l.t.Helper()
+	return regexp.MustCompile(`(?m)^p\d+`).FindAllString(l.sh("ip", "-n", l.hub, "-br", "link", "show", "master", "br0"), -1)
+}
+
+// address gives eth0 an address of each IP version.
+func (l *lab) address(ns, addr, six string) {
+	l.t.Helper()
 	l.sh("ip", "-n", ns, "addr", "add", addr+"/24", "dev", "eth0")
 	l.sh("ip", "-n", ns, "addr", "add", six+"/64", "dev", "eth0", "nodad")
 	l.sh("ip", "-n", ns, "link", "set", "eth0", "up")
@@ -328,11 +348,11 @@ func (l *lab) plug(ns, addr, six string) {
 
 func (l *lab) sh(name string, args ...string) string {
 	l.t.Helper()
-	out, err := exec.Command(name, args...).CombinedOutput()
+	out, err := run(append([]string{name}, args...))
 	if err != nil {
 		l.t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, out)
 	}
-	return string(out)
+	return out
 }
 
 func (l *lab) check(err error) {
@@ -341,6 +361,3 @@ func (l *lab) check(err error) {
 		l.t.Fatal(err)
 	}
 }
-
-// in runs f on a thread in the namespace. Sockets that f opens stay in it.
-func in(ns string, f func() error) error { return machines.InNetns(ns, f) }

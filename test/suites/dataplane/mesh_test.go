@@ -17,23 +17,25 @@ func (n *node) published() string { return fmt.Sprintf("%s:%d", n.addr, publishe
 // A published port answers on every node, wherever the tasks are. The task sees the client's own address.
 func TestPublishedPortShowsTheClient(t *testing.T) {
 	t.Parallel()
-	each(t, func(t *testing.T, l *lab) {
-		near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
-		l.settle()
-		l.serve(near.ns, taskPort)
-		l.serve(far.ns, taskPort)
-		allNodesAnswer(l, near, far)
-		l.offloadsOff()
-		allNodesAnswer(l, near, far)
-		if _, err := call(l.client, "tcp4", net.JoinHostPort(l.nodes[0].addr.String(), "8081"), 1); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("a port that is not published: %v", err)
-		}
-		l.out[near], l.out[far] = true, true
-		l.settle()
-		if _, err := call(l.client, "tcp4", l.nodes[0].published(), 1); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("without a task: %v", err)
-		}
-	})
+	each(t, testPublishedPortShowsTheClient)
+}
+
+func testPublishedPortShowsTheClient(t *testing.T, l *lab) {
+	near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
+	l.settle()
+	l.serve(near.ns, taskPort)
+	l.serve(far.ns, taskPort)
+	allNodesAnswer(l, near, far)
+	l.offloadsOff()
+	allNodesAnswer(l, near, far)
+	if _, err := call(l.client, "tcp4", net.JoinHostPort(l.nodes[0].addr.String(), "8081"), 1); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("a port that is not published: %v", err)
+	}
+	l.out[near], l.out[far] = true, true
+	l.settle()
+	if _, err := call(l.client, "tcp4", l.nodes[0].published(), 1); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("without a task: %v", err)
+	}
 }
 
 // The data path that a node chooses automatically must work on any kernel. make test-long STEP=kernels runs this test on old ones.
@@ -159,6 +161,9 @@ func testPublishedPortFromTheNodeItself(t *testing.T, l *lab) {
 
 // unconnected sends a datagram from an unconnected socket. The answer must come from the same address.
 func unconnected(ns, to string) error {
+	if g := guestOf(ns); g != nil {
+		return g.errand("unconnected", ns, to)
+	}
 	var c net.PacketConn
 	err := in(ns, func() (err error) {
 		c, err = net.ListenPacket("udp4", ":0")

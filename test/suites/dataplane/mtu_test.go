@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,7 +30,7 @@ func TestMachinesOfDifferentMTU(t *testing.T) {
 		t.Run(fmt.Sprintf("client %d, entry %d, task's node %d", c.client, c.entry, c.task), func(t *testing.T) {
 			l := newLab(t)
 			defer l.blame()
-			for _, port := range regexp.MustCompile(`p\d+`).FindAllString(l.sh("ip", "-n", l.hub, "-br", "link", "show", "master", "br0"), -1) {
+			for _, port := range l.ports() {
 				l.sh("ip", "-n", l.hub, "link", "set", port, "mtu", "9000")
 			}
 			l.sh("ip", "-n", l.hub, "link", "set", "br0", "mtu", "9000")
@@ -104,5 +104,28 @@ func TestLongAnswersFitTheClientsLink(t *testing.T) {
 				t.Error("the task was not told the MTU")
 			}
 		})
+	}
+}
+
+// An ICMP error that replaces a merged packet (GRO) must not keep that packet's request for a checksum. The card would write into it.
+func TestErrorsAboutMergedPackets(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	defer l.blame()
+	l.dual = true
+	l.cables()
+	entry, far := l.nodes[0], l.task(l.nodes[1])
+	l.settle()
+	l.serve(far.ns, taskPort)
+	for v, counter := range []string{"IcmpInDestUnreachs", "Icmp6InPktTooBigs"} {
+		s, err := dial(l.client, "tcp", "", netip.AddrPortFrom(entry.addrs()[v], published).String())
+		l.check(err)
+		defer s.Close()
+		l.check(s.echo("tcp", transfer)) // from now on, the task sends many segments at once
+		l.sh("ip", "-n", entry.ns, "route", "replace", outside[v].String(), "dev", "eth0", "mtu", "lock", "1300")
+		l.check(s.echo("tcp", transfer))
+		if counters := l.sh("ip", "netns", "exec", far.ns, "nstat", "--ignore", "--noupdate"); !strings.Contains(counters, counter) {
+			t.Errorf("the task has no %s:\n%s", counter, counters)
+		}
 	}
 }

@@ -5,10 +5,16 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // txChecksumOff disables checksum offload in a namespace, as ethtool -K tx off does. Otherwise, receivers would not check the checksums that meshd changes.
 func txChecksumOff(ns, dev string) error {
+	if g := guestOf(ns); g != nil {
+		_, err := g.Output("ip", "netns", "exec", ns, "ethtool", "-K", dev, "tx", "off")
+		return err
+	}
 	return in(ns, func() error {
 		_, err := ethtool(dev, unix.ETHTOOL_STXCSUM, 0)
 		return err
@@ -63,6 +69,23 @@ func (l *lab) offloadsOff() {
 	}
 	l.check(txChecksumOff(l.client, "eth0"))
 	for _, n := range l.nodes {
-		l.check(txChecksumOff(n.ns, "eth0"))
+		if n.guest == nil { // otherwise the card decides
+			l.check(txChecksumOff(n.ns, "eth0"))
+		}
+	}
+}
+
+// cables makes the links of the lab behave like cables between network cards. Packets arrive one by one with their checksums, which the
+// receiver verifies. The nodes merge them (GRO).
+func (l *lab) cables() {
+	l.t.Helper()
+	need.Programs(l.t, "ethtool")
+	for _, port := range l.ports() {
+		l.check(txChecksumOff(l.hub, port))
+	}
+	for _, n := range l.nodes {
+		l.sh("ip", "netns", "exec", n.ns, "ethtool", "-K", "eth0", "gro", "on")
+		// A card gathers packets before it interrupts. Without this, a veth pair has too few at a time to merge them.
+		l.sh("ip", "netns", "exec", n.ns, "sh", "-c", "echo 50000 >/sys/class/net/eth0/gro_flush_timeout")
 	}
 }

@@ -134,7 +134,7 @@ func testPublishedForLocalTasksOnly(t *testing.T, l *lab) {
 // plain starts a container as the engine does on its own bridge, with masquerading.
 func (l *lab) plain(n *node) string {
 	l.t.Helper()
-	ns := l.namespace("plain")
+	ns := l.namespaceOn(n.guest, "plain")
 	l.sh("ip", "netns", "exec", n.ns, "sysctl", "-qw", "net.ipv4.ip_forward=1") // as the engine does
 	l.sh("ip", "-n", n.ns, "link", "add", "docker0", "type", "bridge")
 	l.sh("ip", "-n", n.ns, "addr", "add", "172.17.0.1/16", "dev", "docker0")
@@ -162,6 +162,9 @@ func testPublishedPortFromPlainContainers(t *testing.T, l *lab) {
 		}
 	}
 	plain := l.plain(l.nodes[0])
+	// With br_netfilter, the node tracks these connections first. The task's own firewall must still see them begin.
+	l.sh("ip", "netns", "exec", near.ns, "nft", "add table ip own; add chain ip own out { type filter hook output priority 0; };"+
+		" add rule ip own out ct state != established drop")
 	l.settle()
 	eventually.True(l.t, "published ports are open on the bridge", func() bool {
 		_, err := call(plain, "tcp4", l.nodes[0].published(), 1)

@@ -50,7 +50,7 @@ func (l *policyLab) testRanges(parent *testing.T) {
 			var err error
 			n := r.router.node
 			n.daemon.kill()
-			n.daemon, err = startDaemon(parent, n.ns, n.dir, n.env)
+			n.daemon, err = startDaemon(parent, n, n.env)
 			l.check(err)
 		}
 		r.testReach()

@@ -123,3 +123,18 @@ func testAnswersFollowTheRoutes(t *testing.T, v6 bool) {
 	}
 	l.blame()
 }
+
+// The programs cannot look up routes for a device that does not forward. Answers then leave by the device on which their client called.
+func TestAnswersWithoutForwarding(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	defer l.blame()
+	near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
+	l.serve(near.ns, taskPort)
+	l.serve(far.ns, taskPort)
+	for _, only := range []*task{near, far} {
+		l.only(only)
+		l.sh("ip", "netns", "exec", l.nodes[0].ns, "sysctl", "-qw", "net.ipv4.conf.eth0.forwarding=0")
+		l.serves(only, l.client, outside[0], l.nodes[0].addr)
+	}
+}

@@ -10,20 +10,18 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/meshd/meshd/test/support/packets"
 )
 
 // lookUp sends a query to the resolver, as programs do before they connect to a name. The node learns from it which container a socket belongs to.
 func (l *lab) lookUp(c *task) {
 	l.t.Helper()
-	l.check(in(c.ns, func() error {
-		s, err := net.Dial("udp4", "10.255.0.1:53")
-		if err != nil {
-			return err
-		}
-		defer s.Close()
-		_, err = s.Write([]byte("a question"))
-		return err
-	}))
+	s, err := connect(c.ns, packets.Dialer{Network: "udp4", To: "10.255.0.1:53"})
+	l.check(err)
+	defer s.Close()
+	_, err = s.Write([]byte("a question"))
+	l.check(err)
 }
 
 // connected returns the number of established connections in a namespace to an address. It uses the addresses in the packets, which may differ from those that the

@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -9,7 +10,6 @@ import (
 	"net/netip"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/net/icmp"
@@ -17,9 +17,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/ipvs/ipvstest"
+	"github.com/meshd/meshd/test/support/packets"
 )
 
-const patience = 4 * time.Second
+// patience is how long a client waits for a response. It is longer while a test has its nodes in guests.
+var patience = 4 * time.Second
 
 // greeting returns the first message of a server. It contains the server's name and the client's address as the server sees it.
 func greeting(name string, client net.Addr) string { return name + " " + client.String() + "\n" }
@@ -32,18 +34,31 @@ func (l *lab) serve(ns string, port int) {
 
 func (l *lab) serveOn(ns, at string) {
 	l.t.Helper()
+	if g := guestOf(ns); g != nil {
+		l.serveInGuest(g, ns, at)
+		return
+	}
+	stop, err := startServers(ns, at)
+	l.check(err)
+	l.t.Cleanup(stop)
+}
+
+func startServers(ns, at string) (stop func(), err error) {
 	var listener net.Listener
-	var packets net.PacketConn
-	l.check(in(ns, func() (err error) {
+	var datagrams net.PacketConn
+	err = in(ns, func() (err error) {
 		if listener, err = net.Listen("tcp", at); err != nil {
 			return err
 		}
-		packets, err = net.ListenPacket("udp", at)
+		datagrams, err = net.ListenPacket("udp", at)
 		return err
-	}))
-	l.t.Cleanup(func() { _, _ = listener.Close(), packets.Close() })
+	})
+	if err != nil {
+		return nil, err
+	}
 	go serveTCP(listener, ns)
-	go serveUDP(packets, ns)
+	go serveUDP(datagrams, ns)
+	return func() { _, _ = listener.Close(), datagrams.Close() }, nil
 }
 
 func serveTCP(listener net.Listener, name string) {
@@ -60,15 +75,34 @@ func serveTCP(listener net.Listener, name string) {
 	}
 }
 
-func serveUDP(packets net.PacketConn, name string) {
+// A server responds to a datagram that begins with burstPrefix by burstLength copies, which it sends with one call.
+const (
+	burstPrefix = "burst"
+	burstLength = 10
+)
+
+func serveUDP(c net.PacketConn, name string) {
 	buf := make([]byte, 65536)
 	for {
-		n, from, err := packets.ReadFrom(buf)
+		n, from, err := c.ReadFrom(buf)
 		if err != nil {
 			return
 		}
-		_, _ = packets.WriteTo(append([]byte(greeting(name, from)), buf[:n]...), from)
+		response := append([]byte(greeting(name, from)), buf[:n]...)
+		if bytes.HasPrefix(buf[:n], []byte(burstPrefix)) {
+			_, _, _ = c.(*net.UDPConn).WriteMsgUDP(bytes.Repeat(response, burstLength), segmentsOf(len(response)), from.(*net.UDPAddr))
+			continue
+		}
+		_, _ = c.WriteTo(response, from)
 	}
+}
+
+// segmentsOf returns the control message UDP_SEGMENT; see udp(7).
+func segmentsOf(size int) []byte {
+	header := unix.Cmsghdr{Level: unix.SOL_UDP, Type: unix.UDP_SEGMENT}
+	header.SetLen(unix.CmsgLen(2))
+	message, _ := binary.Append(nil, binary.NativeEndian, header)
+	return binary.NativeEndian.AppendUint16(message, uint16(size))
 }
 
 // session is a connection of a client.
@@ -80,28 +114,27 @@ type session struct {
 
 // dial connects to a server and reads the greeting. If from is empty, the connection is new to the balancer.
 func dial(ns, network, from, to string) (*session, error) {
-	s := &session{}
-	d := net.Dialer{Timeout: patience, Control: reuseAddr}
-	switch udp := strings.HasPrefix(network, "udp"); {
-	case udp && from == "":
-		d.LocalAddr = &net.UDPAddr{Port: ipvstest.FreshPort()}
-	case udp:
-		d.LocalAddr = net.UDPAddrFromAddrPort(netip.MustParseAddrPort(from))
+	d := packets.Dialer{Network: network, To: to}
+	switch {
 	case from != "":
-		d.LocalAddr = net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from))
+		d.From = netip.MustParseAddrPort(from)
+	case strings.HasPrefix(network, "udp"):
+		d.From = freshPort()
 	}
-	err := in(ns, func() (err error) {
-		s.Conn, err = d.Dial(network, to)
-		return err
-	})
+	c, err := connect(ns, d)
 	if err != nil {
 		return nil, err
 	}
+	s := &session{Conn: c}
 	if err := s.greet(network); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("%s %s: %w", network, to, err)
 	}
 	return s, nil
+}
+
+func freshPort() netip.AddrPort {
+	return netip.AddrPortFrom(netip.Addr{}, uint16(ipvstest.FreshPort()))
 }
 
 func (s *session) greet(network string) error {
@@ -223,17 +256,11 @@ func (s *stream) end() {
 
 func deadline() time.Time { return time.Now().Add(patience) }
 
-// reuseAddr allows two connections to different servers to share a local port.
-func reuseAddr(_, _ string, c syscall.RawConn) error {
-	var inner error
-	outer := c.Control(func(fd uintptr) {
-		inner = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
-	})
-	return errors.Join(outer, inner)
-}
-
 // ping sends one echo request and waits for its reply.
 func ping(ns, to string) error {
+	if g := guestOf(ns); g != nil {
+		return g.errand("ping", ns, to)
+	}
 	var c net.PacketConn
 	err := in(ns, func() (err error) {
 		c, err = net.ListenPacket("ip4:icmp", "0.0.0.0")

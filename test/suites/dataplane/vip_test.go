@@ -24,33 +24,35 @@ func each(t *testing.T, test func(t *testing.T, l *lab)) {
 
 func TestVIP(t *testing.T) {
 	t.Parallel()
-	each(t, func(t *testing.T, l *lab) {
-		client := l.task(l.nodes[0])
-		near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
-		l.out[client] = true
-		l.settle()
-		l.serve(near.ns, taskPort)
-		l.serve(far.ns, taskPort)
-		vipSpreads(l, client, near, far)
-		l.out[far] = true
-		l.settle()
-		vipRefuses(l, client, near)
-		l.out = map[*task]bool{client: true}
-		l.settle()
-		l.offloadsOff()
-		vipSpreads(l, client, near, far)
-		l.out[far] = true
-		l.settle()
-		for range 20 {
-			if s, err := call(client.ns, "tcp4", fmt.Sprintf("%s:%d", vip, taskPort), 16); err != nil || s.server != near.ns {
-				t.Fatalf("after the other is gone: %+v, %v", s, err)
-			}
+	each(t, testVIP)
+}
+
+func testVIP(t *testing.T, l *lab) {
+	client := l.task(l.nodes[0])
+	near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
+	l.out[client] = true
+	l.settle()
+	l.serve(near.ns, taskPort)
+	l.serve(far.ns, taskPort)
+	vipSpreads(l, client, near, far)
+	l.out[far] = true
+	l.settle()
+	vipRefuses(l, client, near)
+	l.out = map[*task]bool{client: true}
+	l.settle()
+	l.offloadsOff()
+	vipSpreads(l, client, near, far)
+	l.out[far] = true
+	l.settle()
+	for range 20 {
+		if s, err := call(client.ns, "tcp4", fmt.Sprintf("%s:%d", vip, taskPort), 16); err != nil || s.server != near.ns {
+			t.Fatalf("after the other is gone: %+v, %v", s, err)
 		}
-		vipRefuses(l, client, near)
-		if err := ping(client.ns, vip); err != nil {
-			t.Errorf("ping the VIP: %v", err)
-		}
-	})
+	}
+	vipRefuses(l, client, near)
+	if err := ping(client.ns, vip); err != nil {
+		t.Errorf("ping the VIP: %v", err)
+	}
 }
 
 // vipRefuses removes the last backend. Open connections must be reset, and new ones refused immediately.

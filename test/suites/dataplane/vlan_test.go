@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/vlan"
 )
 
 // onVLAN gives the first node and the client an address on a VLAN of their link, and returns the node's. If bridged is true, the node's address is on a bridge over
@@ -73,4 +74,20 @@ func TestPublishedPortOnVLANs(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Some switches and cards tag frames with the VLAN ID 0, to give them a priority. Such frames belong to no VLAN.
+func TestPriorityTags(t *testing.T) {
+	t.Parallel()
+	const priority = 1 << 13
+	for _, p := range []path{direct, tunnel, wireGuard} {
+		t.Run(string(p), func(t *testing.T) {
+			l := newMixedLab(t, p.env())
+			defer l.blame()
+			for _, port := range l.ports() {
+				l.check(vlan.Tag(l.hub, port, priority))
+			}
+			l.payloads(p)
+		})
+	}
 }
