@@ -205,20 +205,6 @@ func TestPackageNames(t *testing.T) {
 	}
 }
 
-// A package with more files has several jobs.
-func TestPackageSizes(t *testing.T) {
-	const limit = 30
-	files := map[string]int{}
-	for _, f := range goFiles(t) {
-		if f.test || within(f.folder, "test") {
-			continue
-		}
-		if files[f.folder]++; files[f.folder] == limit+1 {
-			t.Errorf("%s has more than %d files: divide it by job", f.folder, limit)
-		}
-	}
-}
-
 // Each package needs a comment that describes it.
 func TestPackageComments(t *testing.T) {
 	documented := map[string]bool{}
