@@ -143,7 +143,7 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 	flags.SetOutput(io.Discard) // it would print all flags after each error
 	// This flag of earlier versions still works. It is defined last, so that the help does not list it.
 	flags.StringVar(&cfg.LoadBalancer, "load-balancer", "auto", "")
-	err := flags.Parse(args)
+	err := flags.Parse(joinValue(args, "direct-routing"))
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(out, "Usage: meshd [FLAG...]\n\nThe daemon of one node of a cluster, beside its Docker Engine.\n\n", help.String())
@@ -200,4 +200,17 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 	}
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: &level}))
 	return cfg, nil
+}
+
+// joinValue turns "--name value" into "--name=value". It is for a flag that also works without a value: package flag takes only the
+// second form for those.
+func joinValue(args []string, name string) (joined []string) {
+	for i, arg := range args {
+		if i > 0 && (args[i-1] == "--"+name || args[i-1] == "-"+name) && !strings.HasPrefix(arg, "-") {
+			joined[len(joined)-1] += "=" + arg
+		} else {
+			joined = append(joined, arg)
+		}
+	}
+	return joined
 }
