@@ -62,10 +62,10 @@ func (r Rule) protocol() uint8 {
 }
 
 func (r Rule) netlink() *netlink.Rule {
-	out, icmp := netlink.NewRule(), unix.IPPROTO_ICMP
+	out := netlink.NewRule()
 	out.Family, out.Table, out.Priority, out.Protocol, out.IifName = netlink.FAMILY_V4, int(r.Table), r.Priority, r.protocol(), r.Device
 	if r.V6 {
-		out.Family, icmp = netlink.FAMILY_V6, unix.IPPROTO_ICMPV6
+		out.Family = netlink.FAMILY_V6
 	}
 	if r.From.IsValid() {
 		out.Src = ipNet(r.From)
@@ -76,18 +76,36 @@ func (r Rule) netlink() *netlink.Rule {
 	if r.Mask != 0 {
 		out.Mark, out.Mask = r.Mark, &r.Mask
 	}
-	if r.Priority == errorsPriority {
-		out.IPProto = icmp
-	}
 	if r.Table == 0 {
 		out.Type = unix.FR_ACT_BLACKHOLE
 	}
 	return out
 }
 
+// addErrorsRule adds an ErrorsRule. The library (v1.3.1) writes the IP protocol with four bytes instead of one, which the kernel warns of.
+func addErrorsRule(r Rule) error {
+	header, icmp := unix.RtMsg{Family: unix.AF_INET, Table: Table, Type: unix.FR_ACT_TO_TBL}, uint8(unix.IPPROTO_ICMP)
+	if r.V6 {
+		header.Family, icmp = unix.AF_INET6, unix.IPPROTO_ICMPV6
+	}
+	req := nl.NewNetlinkRequest(unix.RTM_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_EXCL|unix.NLM_F_ACK)
+	req.AddData(&nl.RtMsg{RtMsg: header}) // struct fib_rule_hdr has the same layout
+	req.AddData(nl.NewRtAttr(unix.FRA_PRIORITY, nl.Uint32Attr(errorsPriority)))
+	req.AddData(nl.NewRtAttr(unix.FRA_IIFNAME, nl.ZeroTerminated(r.Device)))
+	req.AddData(nl.NewRtAttr(unix.FRA_IP_PROTO, nl.Uint8Attr(icmp)))
+	req.AddData(nl.NewRtAttr(unix.FRA_PROTOCOL, nl.Uint8Attr(r.protocol())))
+	_, err := req.Execute(unix.NETLINK_ROUTE, 0)
+	return err
+}
+
 // PutRule adds a rule. An existing rule is no error.
-func (c *Netlink) PutRule(r Rule) error {
-	if err := c.h.RuleAdd(r.netlink()); err != nil && !errors.Is(err, unix.EEXIST) {
+func (c *Netlink) PutRule(r Rule) (err error) {
+	if r.Priority == errorsPriority {
+		err = addErrorsRule(r)
+	} else {
+		err = c.h.RuleAdd(r.netlink())
+	}
+	if err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("rule for table %d: %w", r.Table, err)
 	}
 	return nil
