@@ -13,6 +13,7 @@ import (
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/nftbatch"
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -62,17 +63,9 @@ func (b *Balancer) Set(s ipvs.State) error {
 	return nil
 }
 
-// bufferSize is the size of socket buffers, in bytes. The transaction for a thousand services, and the kernel's answers, take a few
-// MB, which exceeds the default.
-const bufferSize = 64 << 20
-
-func setBufferSize(c *netlink.Conn) error {
-	return errors.Join(c.SetWriteBuffer(bufferSize), c.SetReadBuffer(bufferSize))
-}
-
 // put replaces the table in one transaction, and returns the number of its rules.
 func put(rules []rule, s ipvs.State, print string) (int, error) {
-	c, err := nftables.New(nftables.WithSockOptions(setBufferSize))
+	c, err := nftables.New()
 	if err != nil {
 		return 0, fmt.Errorf("nftables: %w", err)
 	}
@@ -156,7 +149,7 @@ func (w *writer) write(rules []rule, s ipvs.State) error {
 }
 
 func flush(c *nftables.Conn) error {
-	if err := c.Flush(); err != nil {
+	if err := nftbatch.Flush(c); err != nil {
 		return fmt.Errorf("nftables: table %s: %w", Table, err)
 	}
 	return nil

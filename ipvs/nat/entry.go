@@ -11,6 +11,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/nftbatch"
 	"github.com/meshd/meshd/internal/nftset"
 	"github.com/meshd/meshd/ipvs"
 )
@@ -75,7 +76,7 @@ func putEntries(e entries) error {
 	if len(found) == want && !slices.ContainsFunc(found, func(c []byte) bool { return !bytes.Equal(c, ours) }) {
 		return nil
 	}
-	c, err := nftables.New(nftables.WithSockOptions(setBufferSize))
+	c, err := nftables.New()
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}
@@ -92,7 +93,7 @@ func putEntries(e entries) error {
 			return err
 		}
 	}
-	if err := c.Flush(); err != nil {
+	if err := nftbatch.Flush(c); err != nil {
 		return fmt.Errorf("nftables: table %s: %w", EntryTable, err)
 	}
 	return nil

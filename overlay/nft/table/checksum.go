@@ -3,12 +3,13 @@ package table
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/internal/nftbatch"
 )
 
 // ReplaceRules replaces the rules of an existing chain in one transaction. It is for rules that set an IPv6 address: the library
@@ -22,7 +23,7 @@ func ReplaceRules(chain *nftables.Chain, comment []byte, rules [][]expr.Any) err
 		}
 		batch = append(batch, m)
 	}
-	if err := commit(batch); err != nil {
+	if err := nftbatch.Commit(0, batch); err != nil {
 		return fmt.Errorf("nftables: rules of table %s: %w", chain.Table.Name, err)
 	}
 	return nil
@@ -67,21 +68,4 @@ func marshalWithFlags(family byte, e expr.Any) ([]byte, error) {
 		return nil
 	})
 	return out.Encode()
-}
-
-// commit sends requests as one transaction, and awaits the acknowledgement of each.
-func commit(requests []netlink.Message) error {
-	c, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	frame := func(kind netlink.HeaderType) []netlink.Message {
-		return []netlink.Message{{Header: netlink.Header{Type: kind, Flags: netlink.Request}, Data: []byte{0, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES}}}
-	}
-	_, err = c.SendMessages(slices.Concat(frame(unix.NFNL_MSG_BATCH_BEGIN), requests, frame(unix.NFNL_MSG_BATCH_END)))
-	for i := 0; i < len(requests) && err == nil; i++ {
-		_, err = c.Receive()
-	}
-	return err
 }

@@ -2,14 +2,14 @@ package table
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
-	"github.com/mdlayher/netlink"
+
+	"github.com/meshd/meshd/internal/nftbatch"
 )
 
 // Prefix begins the names of all tables of meshd. It is also the comment of its rules in other programs' tables.
@@ -17,25 +17,21 @@ const Prefix = "meshd"
 
 // Change runs do and commits its changes in one transaction. what names them in errors.
 func Change(what string, do func(*nftables.Conn) error, options ...nftables.ConnOption) error {
-	c, err := nftables.New(append(options, LargeBuffers())...)
+	c, err := nftables.New(options...)
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}
 	if err := do(c); err != nil {
 		return err
 	}
-	if err := c.Flush(); err != nil {
+	if err := nftbatch.Flush(c); err != nil {
 		return fmt.Errorf("nftables: %s: %w", what, err)
 	}
 	return nil
 }
 
-// LargeBuffers makes room for a transaction with tens of thousands of rules, and for the kernel's answers. The default is
-// too small for the answers to about a hundred.
-func LargeBuffers() nftables.ConnOption {
-	const size = 256 << 20
-	return nftables.WithSockOptions(func(c *netlink.Conn) error { return errors.Join(c.SetWriteBuffer(size), c.SetReadBuffer(size)) })
-}
+// LargeBuffers makes room for tens of thousands of messages in the sockets of a connection.
+func LargeBuffers() nftables.ConnOption { return nftables.WithSockOptions(nftbatch.SetBuffers) }
 
 // Replace deletes the tables with a name in the given families and calls add, in one transaction.
 func Replace(name string, add func(*nftables.Conn), families ...nftables.TableFamily) error {

@@ -74,7 +74,9 @@ func libraryRules() []libraryRule {
 	return []libraryRule{
 		{"github.com/vishvananda/netlink", []string{"overlay/link", "ipvs/nat", "cmd/meshctl/lab"}, "EINTR, namespaces and threads are handled in one place"},
 		{"github.com/vishvananda/netns", []string{"overlay/link", "cmd/meshctl/lab"}, "EINTR, namespaces and threads are handled in one place"},
-		{"github.com/google/nftables", []string{"overlay/nft", base + "/nftset", "ipvs/lvs", "ipvs/nat", "cmd/meshctl/lab"}, "the rule sets of nodes and of containers have one owner each"},
+		{"github.com/google/nftables",
+			[]string{"overlay/nft", base + "/nftset", base + "/nftbatch", "ipvs/lvs", "ipvs/nat", "cmd/meshctl/lab"},
+			"the rule sets of nodes and of containers have one owner each"},
 		{"github.com/ti-mo/conntrack", []string{"overlay/nft", "ipvs/conntrack"}, "one package ends the connections that network policy forbids, and one moves connections between nodes"},
 		{"github.com/moby/ipvs", []string{"ipvs/lvs"}, "the services of IPVS have one owner"},
 		{"github.com/cilium/ebpf",
