@@ -4,7 +4,7 @@
 //	server := need.Tool(t, "s3/versitygw")
 //
 // If that is missing, the test skips and says so. Under make test-full and make test-long, which install everything, it fails instead.
-// Nobody can install a feature of the kernel or the processor, so tests that lack one call t.Skip themselves.
+// Nobody can install a feature of the kernel or the processor, so tests that lack one always skip, by Kernel or by themselves.
 //
 // The package imports nothing of the product, so the tests of every package may use it.
 package need
