@@ -237,23 +237,3 @@ func (r receiver) arrivesWithin(wait time.Duration) bool {
 	_, _, err := r.c.ReadFrom(make([]byte, 64))
 	return err == nil
 }
-
-// The host's IPsec policies apply to the tunnel's packets, but not to direct frames.
-func TestIPsecDisablesDirectRouting(t *testing.T) {
-	l := directLab(t, false)
-	n := l.nodes[0]
-	a := n.container().process().join(userNetwork(1), "10.0.1.2")
-	b := l.nodes[1].container().process().join(userNetwork(1), "10.0.1.3")
-	l.settle(a, b)
-	l.becomesDirect(a.ns, "10.0.1.3")
-	policy := []string{"xfrm", "policy", "add", "src", n.addr.String(), "dst", worldAddr, "dir", "out"}
-	l.ip(n.ns, policy...)
-	eventually.True(l.t, "tunnel in both directions", func() bool {
-		before, back := n.tunnelled(), l.nodes[1].tunnelled()
-		l.pings(a.ns, "10.0.1.3")
-		return n.tunnelled() > before && l.nodes[1].tunnelled() > back
-	})
-	policy[2] = "delete"
-	l.ip(n.ns, policy...)
-	l.becomesDirect(a.ns, "10.0.1.3")
-}

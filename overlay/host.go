@@ -52,10 +52,12 @@ type hostInfo struct {
 	keepFirewall bool
 	// marks are the packet marks that identify the peers, by address; see nodeMarks.
 	marks map[netip.Addr]uint32
-	// ipsec says that the host has IPsec policies for outgoing packets. The programs would bypass them.
+	// ipsec says that IPsec policies of the host may apply to the tunnel's packets. The programs would bypass them.
 	ipsec bool
-	// output says that packets can take the kernel's output path, so that these policies apply.
+	// output says that such policies may apply to responses of published ports, and that these can take the kernel's output path.
 	output bool
+	// decrypts says that the host has IPsec policies for incoming or forwarded packets, including those of IPsec devices.
+	decrypts bool
 	// admit is Config.Admit. redirect says that the kernel also supports the rules for redirected connections.
 	admit, redirect bool
 	// deciding are the chains that must call DOCKER-USER for published ports.

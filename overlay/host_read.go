@@ -8,7 +8,6 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/nft/firewall"
 	"github.com/meshd/meshd/overlay/object"
 )
@@ -40,7 +39,8 @@ func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
 			host.layer3 = append(host.layer3, d.Index)
 		}
 	}
-	return host, errors.Join(readRouting(&host), k.underlay(&host, devices, s.Local, fresh), k.firewall(&host, fresh), k.policies(&host, fresh), k.pathsTo(&host, devices, s.Peers, fresh))
+	return host, errors.Join(readRouting(&host), k.underlay(&host, devices, s.Local, fresh), k.firewall(&host, fresh),
+		k.policies(&host, s, fresh), k.pathsTo(&host, devices, s.Peers, fresh))
 }
 
 // underlay finds the devices with an address of the node, and the MTU: that of the device
@@ -97,23 +97,6 @@ func (k *linuxKernel) noteFirewall(host *hostInfo) {
 	if k.cfg.DockerUser {
 		host.deciding = k.Deciding
 	}
-}
-
-// policies reads whether there are IPsec policies. They may be many, and are only read if fresh.
-func (k *linuxKernel) policies(host *hostInfo, fresh bool) (err error) {
-	if fresh {
-		before := k.ipsec
-		if k.ipsec, err = k.Netlink.IPsec(); err != nil {
-			return err
-		}
-		if k.ipsec && !before {
-			if k.output = nft.CanOutput(); !k.output {
-				k.cfg.Logger.Warn("the host's IPsec policies do not apply to responses from published ports: the kernel lacks NFT_DUP_IPV4 or NFT_DUP_IPV6")
-			}
-		}
-	}
-	host.ipsec, host.output = k.ipsec, k.ipsec && k.output
-	return nil
 }
 
 // pathsTo asks for the route to each new peer, or to all if fresh. One call takes some 10 us.

@@ -59,9 +59,10 @@ type linuxKernel struct {
 
 	// The rest is remembered from the last complete reading, since it takes long or is needed between readings.
 
-	// ipsec says that the host has IPsec policies for outgoing packets.
-	ipsec bool
-	// output says that the kernel supports nft.PutOutput. It is known once there are such policies.
+	// ipsec are the host's IPsec policies, and effects says to which packets they may apply.
+	ipsec   []link.IPsecPolicy
+	effects ipsecEffects
+	// output says that the kernel supports nft.PutOutput. It is known once a policy may apply to responses.
 	output bool
 	// aliases are the decoded aliases of containers' interfaces.
 	aliases map[string]Attachment

@@ -102,7 +102,8 @@ func TestShortcut(t *testing.T) {
 					return out && lossless
 				})
 			}
-			l.ip(a.node.ns, "xfrm", "policy", "add", "src", a.node.addr.String(), "dst", worldAddr, "dir", "out")
+			need.Kernel(t, need.IPsecPolicies)
+			a.node.xfrm("add proto udp dir out tmpl proto esp mode transport level use") // without keys, packets leave unencrypted
 			eventually.True(l.t, "IPsec policies end the shortcut", func() bool {
 				in, out, _ := talk(16)
 				return !in && !out

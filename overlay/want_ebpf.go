@@ -138,7 +138,7 @@ func directSwitches(host hostInfo) uint32 {
 }
 
 // wantOutput sends answers of published ports through the kernel's own output path, if the host has IPsec policies for them.
-// The tunnel's packets then take no shortcut either.
+// If it has policies for the tunnel's packets, these take no shortcut.
 func wantOutput(w object.Set, s State, host hostInfo) {
 	if host.ipsec && host.active {
 		switches, _ := w[object.Switches{}].(uint32)

@@ -119,6 +119,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 			address = []doctor.Finding{doctor.AddressLost(instead)}
 		}
 		r.Findings = slices.Concat(r.Findings, data, e.ignoredLimits(), doctor.OwnPorts(n.Ports(), encrypts), address)
+		r.Findings = append(r.Findings, doctor.IPsec(e.cfg.Overlay.IPsecPolicies())...)
 		r.Findings = append(r.Findings, doctor.Encryption(e.sessions(), r.Time)...)
 		r.Findings = append(r.Findings, doctor.Certificate(n.Keeper.NotAfter(), r.Time), doctor.Root(n.Keeper.RootNotAfter(), r.Time))
 	}
