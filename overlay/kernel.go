@@ -131,7 +131,7 @@ func (k *linuxKernel) removePrograms() error {
 		for _, side := range []link.Side{link.Ingress, link.Egress} {
 			name, _, err := k.Netlink.Filter(index, side)
 			if err == nil && name != "" {
-				err = k.Netlink.DeleteFilter(index, side)
+				err = k.Netlink.DeleteFilter(index, side, name)
 			}
 			if err != nil {
 				return err

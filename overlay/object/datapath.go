@@ -176,12 +176,21 @@ func (o Hook) put(k *Kernel, _ any) error {
 		}
 		k.clsact = true
 	}
-	return k.Netlink.PutFilter(o.Hook.Ifindex, o.side(), string(o.Hook.Program), k.EBPF.FD(o.Hook.Program))
+	err := k.Netlink.PutFilter(o.Hook.Ifindex, o.side(), string(o.Hook.Program), k.EBPF.FD(o.Hook.Program))
+	switch {
+	case errors.Is(err, link.ErrNoEgress) && o.Hook.Program == datapath.Egress: // it only serves the tunnel's shortcut
+		k.log.Info("device has an ingress qdisc, sending without the tunnel's shortcut", "ifindex", o.Hook.Ifindex)
+	case errors.Is(err, link.ErrNotFirst):
+		k.log.Warn("another tc filter may keep packets from the data path", "error", err)
+	default:
+		return err
+	}
+	return nil
 }
 
 func (o Hook) remove(k *Kernel, _ any) error {
 	if k.clsact {
-		return k.Netlink.DeleteFilter(o.Hook.Ifindex, o.side())
+		return k.Netlink.DeleteFilter(o.Hook.Ifindex, o.side(), string(o.Hook.Program))
 	}
 	return k.EBPF.Detach(o.Hook)
 }
@@ -271,8 +280,12 @@ func (k *Kernel) readFilter(current Set, index int, side link.Side) error {
 	}
 	h := datapath.Hook{Program: datapath.Program(name), Ifindex: index}
 	ours, err := k.EBPF.ID(h.Program)
-	if err == nil && ours == id {
+	switch {
+	case err != nil || ours != id:
+	case Hook{h}.side() == side:
 		current[Hook{h}] = Present{}
+	case h.Program == datapath.Underlay: // only an ingress qdisc shows it on both sides, and put does without the other program there
+		current[Hook{datapath.Hook{Program: datapath.Egress, Ifindex: index}}] = Present{}
 	}
 	return err
 }
