@@ -43,6 +43,8 @@ func (c *Counts) Occupied() int {
 type Table struct {
 	Limit                Limit
 	Occupancy, Admission *ebpf.Map
+	// NoMemory is nil while the programs are those of a release without that map.
+	NoMemory *ebpf.Map
 }
 
 // Counts returns what the programs have counted.
@@ -60,6 +62,8 @@ type Status struct {
 	// Refused counts the attempts for which there was no room. RefusedAt is the time of the last one, or zero.
 	Refused   uint64
 	RefusedAt time.Time
+	// NoMemoryAt is the last time that the kernel had no memory for a new connection, or zero.
+	NoMemoryAt time.Time
 }
 
 // Status returns how full the table is, without reading it.
@@ -74,9 +78,24 @@ func (t Table) Status() (Status, error) {
 	}
 	s := Status{Connections: counts.Occupied(), Limit: int(t.Limit), Refused: admission.Refused}
 	if s.Refused > 0 {
-		s.RefusedAt = time.Now().Add(-time.Duration(Now()-admission.RefusedAt) * time.Second)
+		s.RefusedAt = timeOf(admission.RefusedAt)
+	}
+	if t.NoMemory == nil {
+		return s, nil
+	}
+	var at uint32
+	if err := t.NoMemory.Lookup(uint32(0), &at); err != nil {
+		return Status{}, fmt.Errorf("read time of failed allocation: %w", err)
+	}
+	if at != 0 {
+		s.NoMemoryAt = timeOf(at)
 	}
 	return s, nil
+}
+
+// timeOf converts a past time of the programs' clock.
+func timeOf(seconds uint32) time.Time {
+	return time.Now().Add(-time.Duration(Now()-seconds) * time.Second)
 }
 
 // Now returns the time on the programs' clock, in seconds since boot.

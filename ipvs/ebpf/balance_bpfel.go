@@ -37,6 +37,7 @@ const (
 	balanceMapLoads               = "loads"
 	balanceMapMeshStages          = "mesh_stages"
 	balanceMapMeshSwitches        = "mesh_switches"
+	balanceMapNoMemory            = "no_memory"
 	balanceMapNode                = "node"
 	balanceMapNodeAddrs           = "node_addrs"
 	balanceMapOccupancy           = "occupancy"
@@ -137,6 +138,7 @@ type balanceMapSpecs struct {
 	Loads          *ebpf.MapSpec `ebpf:"loads"`
 	MeshStages     *ebpf.MapSpec `ebpf:"mesh_stages"`
 	MeshSwitches   *ebpf.MapSpec `ebpf:"mesh_switches"`
+	NoMemory       *ebpf.MapSpec `ebpf:"no_memory"`
 	Node           *ebpf.MapSpec `ebpf:"node"`
 	NodeAddrs      *ebpf.MapSpec `ebpf:"node_addrs"`
 	Occupancy      *ebpf.MapSpec `ebpf:"occupancy"`
@@ -207,6 +209,7 @@ type balanceMaps struct {
 	Loads          *ebpf.Map `ebpf:"loads"`
 	MeshStages     *ebpf.Map `ebpf:"mesh_stages"`
 	MeshSwitches   *ebpf.Map `ebpf:"mesh_switches"`
+	NoMemory       *ebpf.Map `ebpf:"no_memory"`
 	Node           *ebpf.Map `ebpf:"node"`
 	NodeAddrs      *ebpf.Map `ebpf:"node_addrs"`
 	Occupancy      *ebpf.Map `ebpf:"occupancy"`
@@ -250,6 +253,7 @@ func (m *balanceMaps) Close() error {
 		m.Loads,
 		m.MeshStages,
 		m.MeshSwitches,
+		m.NoMemory,
 		m.Node,
 		m.NodeAddrs,
 		m.Occupancy,

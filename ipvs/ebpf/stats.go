@@ -153,6 +153,8 @@ type ConnectionTable struct {
 	// Refused counts the attempts for which there was no room. RefusedAt is the time of the last one, or zero.
 	Refused   uint64
 	RefusedAt time.Time
+	// NoMemoryAt is the last time that the kernel had no memory for a new connection, or zero.
+	NoMemoryAt time.Time
 }
 
 // Table returns how full the table of connections is.

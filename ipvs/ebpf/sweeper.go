@@ -65,7 +65,10 @@ func (b *Balancer) connections() conntable.Table {
 }
 
 func (b *Balancer) connectionsLocked() conntable.Table {
-	return conntable.Table{Limit: conntable.Limit(b.config.Connections), Occupancy: b.objects.Occupancy, Admission: b.objects.Admission}
+	return conntable.Table{
+		Limit:     conntable.Limit(b.config.Connections),
+		Occupancy: b.objects.Occupancy, Admission: b.objects.Admission, NoMemory: b.objects.NoMemory,
+	}
 }
 
 // newSweep returns a sweep of the current maps, or nil if the programs do not use them yet.

@@ -39,6 +39,9 @@ const (
 	// TableFull means that a node has refused new connections because a connection table had no room. Open connections are not affected.
 	// Remedy: Find the clients with `meshctl net flows`, and restart meshd there with a higher `--max-connections`.
 	TableFull = string(store.TableFull)
+	// TableNoMemory means that new connections have failed on a node because the kernel had no memory for a connection table.
+	// Remedy: Raise or remove the memory limit of meshd's unit, or free memory on that node.
+	TableNoMemory = string(store.TableNoMemory)
 )
 
 // HTTPS certificates: see docs/certificates.md.

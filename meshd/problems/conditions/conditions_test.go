@@ -26,6 +26,7 @@ func TestProblemsOpenOutlastRestartsAndClose(t *testing.T) {
 		store.MapFilling:         func(m *machine) { m.entries = 91 },
 		store.TableFilling:       func(m *machine) { m.table.Connections, m.table.Limit = 71, 100 },
 		store.TableFull:          func(m *machine) { m.table.RefusedAt = time.Now().Add(time.Hour) },
+		store.TableNoMemory:      func(m *machine) { m.table.NoMemoryAt = time.Now().Add(time.Hour) },
 		store.NetworkBehind:      func(m *machine) { m.behind = map[string]uint64{"back": 7} },
 		store.RenewalOverdue:     func(m *machine) { m.renewAt = time.Now().Add(-31 * time.Minute) },
 		store.RouteFails:         requests(0, 110),

@@ -3,6 +3,7 @@ package conditions
 import (
 	"time"
 
+	"github.com/meshd/meshd/internal/proc"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -14,10 +15,12 @@ func (m *monitor) lookAtTables() {
 	const beginPercent, endPercent = 70, 65
 	tables, err := m.Tables()
 	if err != nil {
-		m.add(m.had(store.TableFilling, store.TableFull)...)
+		m.add(m.had(store.TableFilling, store.TableFull, store.TableNoMemory)...)
 		return
 	}
+	lacksMemory := false
 	for part, t := range tables {
+		lacksMemory = lacksMemory || time.Since(t.NoMemoryAt) < refusalLasts
 		percent := beginPercent
 		if m.was(store.TableFilling, part) {
 			percent = endPercent
@@ -28,5 +31,12 @@ func (m *monitor) lookAtTables() {
 		case 100*t.Connections > percent*t.Limit:
 			m.add(store.Condition{Type: store.TableFilling, Name: part, Total: int64(t.Limit)})
 		}
+	}
+	switch {
+	case !lacksMemory:
+	case m.was(store.TableNoMemory, ""): // it keeps naming the limit that has caused it, also after that was raised
+		m.add(m.had(store.TableNoMemory)...)
+	default:
+		m.add(store.Condition{Type: store.TableNoMemory, Total: proc.MemoryLimit()})
 	}
 }

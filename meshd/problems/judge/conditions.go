@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/docker/go-units"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/report"
@@ -124,6 +125,9 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 		}
 		f.Advice = "open connections are not affected. On the nodes that the clients have called, `meshctl net flows` lists them. " +
 			"Restart meshd on " + node + " with a higher --max-connections, or spread the clients and tasks over more nodes"
+	case store.TableNoMemory:
+		f.Check, f.Item, f.Severity, f.For = "connections", "memory", store.SeverityError, 0
+		f.Cause, f.Advice = explainNoMemory(node, is.Total)
 	case store.NetworkBehind:
 		f.Check, f.Severity, f.Cause = "data plane", store.SeverityError, fmt.Sprintf("node %s does not apply the changes of network %s", node, is.Name)
 		f.Advice = "its connections may go to tasks that have ended. On " + node + ", `meshctl net check` shows what is wrong"
@@ -154,6 +158,17 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 		return Finding{}
 	}
 	return f
+}
+
+// explainNoMemory returns the texts for connection tables that cannot grow. limit is that of meshd in bytes, or zero if there is none.
+func explainNoMemory(node string, limit int64) (cause, advice string) {
+	cause = "new connections on node " + node + " have failed for lack of memory for its connection tables"
+	if limit == 0 {
+		return cause, "free memory on " + node + ", or give it more. `meshctl service stats` shows what uses it"
+	}
+	return cause + ", which count towards meshd's memory limit of " + units.BytesSize(float64(limit)),
+		"on " + node + ", run `systemctl set-property meshd MemoryMax=infinity`, or raise the limit of the slice or container around meshd. " +
+			"An open connection needs about 400 bytes"
 }
 
 const expiryLayout = "2006-01-02 at 15:04 UTC"

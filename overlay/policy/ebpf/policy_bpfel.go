@@ -26,6 +26,7 @@ const (
 	policyMapGrants0             = "grants0"
 	policyMapGrants1             = "grants1"
 	policyMapMeshStages          = "mesh_stages"
+	policyMapNoMemory            = "no_memory"
 	policyMapOccupancy           = "occupancy"
 	policyMapOwners0             = "owners0"
 	policyMapOwners1             = "owners1"
@@ -106,6 +107,7 @@ type policyMapSpecs struct {
 	Grants0        *ebpf.MapSpec `ebpf:"grants0"`
 	Grants1        *ebpf.MapSpec `ebpf:"grants1"`
 	MeshStages     *ebpf.MapSpec `ebpf:"mesh_stages"`
+	NoMemory       *ebpf.MapSpec `ebpf:"no_memory"`
 	Occupancy      *ebpf.MapSpec `ebpf:"occupancy"`
 	Owners0        *ebpf.MapSpec `ebpf:"owners0"`
 	Owners1        *ebpf.MapSpec `ebpf:"owners1"`
@@ -160,6 +162,7 @@ type policyMaps struct {
 	Grants0        *ebpf.Map `ebpf:"grants0"`
 	Grants1        *ebpf.Map `ebpf:"grants1"`
 	MeshStages     *ebpf.Map `ebpf:"mesh_stages"`
+	NoMemory       *ebpf.Map `ebpf:"no_memory"`
 	Occupancy      *ebpf.Map `ebpf:"occupancy"`
 	Owners0        *ebpf.Map `ebpf:"owners0"`
 	Owners1        *ebpf.Map `ebpf:"owners1"`
@@ -185,6 +188,7 @@ func (m *policyMaps) Close() error {
 		m.Grants0,
 		m.Grants1,
 		m.MeshStages,
+		m.NoMemory,
 		m.Occupancy,
 		m.Owners0,
 		m.Owners1,

@@ -60,16 +60,20 @@ func expired(k flowKey, v flow, now uint32, crowded bool) bool {
 // Table returns how full the table of connections is, or zero if there is no policy. Any goroutine may call it.
 func (f *Filter) Table() (conntable.Status, error) {
 	t := conntable.Table{Limit: f.limit}
-	for name, m := range map[string]**ebpf.Map{policyMapOccupancy: &t.Occupancy, policyMapAdmission: &t.Admission} {
+	wanted := map[string]**ebpf.Map{policyMapOccupancy: &t.Occupancy, policyMapAdmission: &t.Admission, policyMapNoMemory: &t.NoMemory}
+	for name, m := range wanted {
 		pinned, err := ebpf.LoadPinnedMap(filepath.Join(f.dir(), name), nil)
 		if errors.Is(err, fs.ErrNotExist) {
-			return conntable.Status{}, nil
+			continue
 		}
 		if err != nil {
 			return conntable.Status{}, err
 		}
 		defer pinned.Close()
 		*m = pinned
+	}
+	if t.Occupancy == nil || t.Admission == nil {
+		return conntable.Status{}, nil
 	}
 	return t.Status()
 }

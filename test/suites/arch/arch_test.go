@@ -58,6 +58,7 @@ func folderRules() []folderRule {
 		{"test/support/eventually", nil, "the tests of every package import it"},
 		{"test/support/long", nil, "the tests of every package import it"},
 		{"test/support/packets", nil, "the tests of every package import it"},
+		{"test/support/memlimit", []string{"test/support/need"}, "the tests of eBPF maps import it"},
 		{"test/support/generated", nil, "the tests of every package import it"},
 		{"test", []string{"meshd", "orchestrator", "overlay", "dns", "ipvs", "certs", "cmd"}, "tests may use every part"},
 	}
@@ -165,6 +166,7 @@ func folderProblems(f file) []string {
 		folder, ours := strings.CutPrefix(imported, module+"/")
 		common := []string{
 			"test/support/need", "test/support/eventually", "test/support/example", "test/support/fields", "test/support/long",
+			"test/support/memlimit",
 			"test/support/generated",
 		}
 		if withinAny(folder, common) && (f.test || slices.Contains(f.imports, "testing")) {

@@ -73,6 +73,15 @@ struct {
 	PINNED;
 } admission SEC(".maps");
 
+/* When the kernel last had no memory for an entry, in seconds since boot, or zero. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, __u32);
+	PINNED;
+} no_memory SEC(".maps");
+
 struct {
 	__uint(type, BPF_MAP_TYPE_QUEUE);
 	__uint(max_entries, 32768);
@@ -220,7 +229,16 @@ __noinline __u32 loose_account(__u32 client, __u32 outside)
 }
 
 #define E2BIG 7
+#define ENOMEM 12
 #define EEXIST 17
+
+static __always_inline void note_no_memory(void)
+{
+	__u32 *at = only_entry(&no_memory);
+
+	if (at)
+		*at = now();
+}
 
 /* add_entry adds an entry to a map of the table. It returns -E2BIG if the map is full, and another error if the kernel has no memory. */
 static __always_inline int add_entry(void *map, const void *key, const void *value, __u64 flags)
@@ -229,6 +247,8 @@ static __always_inline int add_entry(void *map, const void *key, const void *val
 
 	if (err == -E2BIG)
 		count_refusal();
+	else if (err == -ENOMEM)
+		note_no_memory();
 	return err;
 }
 
