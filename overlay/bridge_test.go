@@ -192,7 +192,7 @@ func TestChoose(t *testing.T) {
 	if _, _, err := Choose("fast"); err == nil {
 		t.Error("an unknown driver was accepted")
 	}
-	need.Network(t)
+	need.Kernel(t, need.LightweightTunnels)
 	for mode, want := range map[Driver]Driver{"": DriverEBPF, DriverAuto: DriverEBPF, DriverEBPF: DriverEBPF, DriverBridge: DriverBridge} {
 		d, why, err := Choose(mode)
 		if err != nil || d != want || why == "" {
@@ -203,6 +203,7 @@ func TestChoose(t *testing.T) {
 
 // A switch to the other driver may fail, or the process may die meanwhile. Until its rules exist, the programs isolate containers.
 func TestFailedSwitchKeepsIsolation(t *testing.T) {
+	need.Kernel(t, need.LightweightTunnels)
 	l := newLab(t, 1)
 	n := l.nodes[0]
 	a := n.container().process().join(meshNetwork(), "10.255.0.2")

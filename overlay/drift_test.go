@@ -40,6 +40,9 @@ func TestDriftIsRepaired(t *testing.T) {
 
 func testDriftIsRepaired(t *testing.T, name string, env []string) {
 	l := directLab(t, false, env...)
+	if name == "tcx" && !hasTCX() {
+		t.Skip("the kernel lacks tcx")
+	}
 	n := l.nodes[0]
 	n.sysctl("net.ipv4.ip_forward=0") // a new namespace inherits it, and only what the overlay has set counts as a repair
 	a := n.container().process().join(meshNetwork(), "10.255.0.2").join(userNetwork(1), "10.0.1.2")

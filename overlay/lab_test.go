@@ -314,6 +314,9 @@ func (l *lab) newNode(i int, env []string) *node {
 
 func (n *node) start() {
 	n.lab.t.Helper()
+	if slices.Contains(n.env, onBridge) {
+		need.Kernel(n.lab.t, need.LightweightTunnels)
+	}
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(append(os.Environ(), daemonEnv+"="+n.dir), n.env...)
 	cmd.Stderr = &logWriter{n.lab.t, n.ns}

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/cilium/ebpf"
+	ebpflink "github.com/cilium/ebpf/link"
+
 	"github.com/meshd/meshd/test/support/eventually"
 )
 
@@ -277,7 +280,7 @@ func testDetach(t *testing.T, d Driver, env ...string) {
 	if routes := l.ip(n.ns, "route", "show", "table", d.table()); strings.Contains(routes, "10.255.0.2") || !strings.Contains(routes, "10.255.0.3") {
 		t.Errorf("routes:\n%s", routes)
 	}
-	if hooks := n.hooks("container"); len(hooks) != 1 && d == DriverEBPF {
+	if hooks := n.hooks("container"); len(hooks) != 1 && d == DriverEBPF && hasTCX() {
 		t.Errorf("hooks: %v", hooks)
 	}
 
@@ -290,7 +293,14 @@ func testDetach(t *testing.T, d Driver, env ...string) {
 	}
 }
 
-// hooks lists the pinned links of a program.
+// hasTCX reports whether the kernel has tcx, which came with Linux 6.6.
+func hasTCX() bool {
+	const lo = 1
+	_, err := ebpflink.QueryPrograms(ebpflink.QueryOptions{Target: lo, Attach: ebpf.AttachTCXIngress})
+	return err == nil
+}
+
+// hooks lists the pinned links of a program. Without tcx there are none.
 func (n *node) hooks(program string) []string {
 	n.lab.t.Helper()
 	paths, err := filepath.Glob(filepath.Join(n.dir, "bpf", "links", program+"-*"))

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // closedFirewall drops what no connection of the node has asked for, apart from ICMP.
@@ -75,6 +76,7 @@ func TestPortsOpenForNodesOnly(t *testing.T) {
 
 // A node's address must not open the ports on a device that does not lead to the node, such as the public one beside a VPN.
 func TestPortsStayClosedOnOtherDevices(t *testing.T) {
+	need.Kernel(t, need.NftFib)
 	l := newLab(t, 1)
 	n := l.nodes[0]
 	n.sysctl("net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf.eth0.rp_filter=0")

@@ -191,7 +191,9 @@ func TestShortcutObeysFirewall(t *testing.T) {
 	l.ip(b.node.ns, "addr", "add", "203.0.113.2/24", "dev", "eth1")
 	l.ip(public, "link", "set", "eth0", "up")
 	l.sh("ip", "netns", "exec", b.node.ns, "sh", "-c", "for d in all eth1; do echo 0 >/proc/sys/net/ipv4/conf/$d/rp_filter; done")
-	eventually.True(l.t, "the public device has the program", func() bool { return len(b.node.hooks("underlay")) == 2 })
+	eventually.True(l.t, "the public device has the program", func() bool {
+		return len(b.node.hooks("underlay")) == 2 || strings.Contains(b.node.tc("filter show dev eth1 ingress"), "mesh-underlay")
+	})
 	var device *net.Interface
 	l.within(b.node.ns, func() (err error) { device, err = net.InterfaceByName("eth1"); return err })
 	packet, source := outerPacket(a.node, b.node, tunnelled(4097, "10.0.1.2", "10.0.1.3")), l.mac(a.node.ns)

@@ -48,7 +48,7 @@ type container struct {
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	need.Network(t)
+	need.Kernel(t, need.NftFib)
 	if err := Supported(); err != nil {
 		t.Skipf("%v; make test-long STEP=kernels runs it on kernels that have it", err)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 func TestTableWithManyVIPs(t *testing.T) {
-	need.Network(t)
+	need.Kernel(t, need.NftFib)
 	runtime.LockOSThread() // the thread ends with the goroutine
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatal(err)

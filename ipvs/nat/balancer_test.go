@@ -17,7 +17,7 @@ import (
 )
 
 func TestConforms(t *testing.T) {
-	need.Network(t)
+	need.Kernel(t, need.NftNumgen)
 	ipvstest.Conform(t, func(t *testing.T) func() ipvstest.Holder {
 		runtime.LockOSThread() // never unlocked: the thread ends with the test
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {

@@ -66,7 +66,7 @@ const client, firstBackend, lastBackend = 1, 2, 5
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	need.Network(t)
+	need.Kernel(t, need.NftNumgen)
 	r := &rig{t: t, node: fmt.Sprintf("nat%d", os.Getpid()), b: New()}
 	add := func(ns string) {
 		r.sh("ip", "netns", "add", ns)

@@ -139,6 +139,9 @@ func TestReceiversSayWhatTheyAreBoundTo(t *testing.T) {
 			}
 			unix.Listen(fd, 1) // fails for UDP
 			all, err := c.Receivers()
+			if kind == unix.SOCK_DGRAM && errors.Is(err, ErrOnlyTCP) {
+				t.Skip("needs CONFIG_INET_UDP_DIAG:", err)
+			}
 			if !slices.ContainsFunc(all, func(s Socket) bool { return uint64(s.inode) == stat.Ino && s.Device == 1 && s.OnlyIPv6 == (only == 1) }) {
 				t.Errorf("no socket of type %d on lo with IPV6_V6ONLY=%d: %v, %v", kind, only, all, err)
 			}
