@@ -65,9 +65,13 @@ func wantPrograms(w object.Set, s State, host hostInfo) {
 }
 
 // wantScrubbed adds the devices whose packets the node's stack may have handled before a program sees them (datapath/bpf/scrub.h).
-// Those on lo have a route, and br_netfilter tracks those on bridges. Devices without Ethernet may be those of IPsec.
+// Those on lo have a route, br_netfilter tracks those on bridges, and IPsec returns what it has decrypted to any device.
 func wantScrubbed(w object.Set, host hostInfo) {
-	for _, index := range slices.Concat([]int{host.loopback}, host.bridges, host.layer3) {
+	devices := slices.Concat([]int{host.loopback}, host.bridges)
+	if host.decrypts {
+		devices = slices.Concat(devices, host.underlay, host.layer3)
+	}
+	for _, index := range devices {
 		if index != 0 {
 			w[object.Scrubbed{Ifindex: uint32(index)}] = object.Present{}
 		}

@@ -58,6 +58,15 @@ int forward_local(struct __sk_buff *skb)
 }
 
 /*
+ * pull_ports makes the headers directly readable, up to the end of a UDP header. Some drivers leave them in a page. A packet of the
+ * tunnel that is not recognised would be overtaken by those that take the shortcut.
+ */
+static __always_inline void pull_ports(struct __sk_buff *skb)
+{
+	pull(skb, ip_headers(skb) + sizeof(struct udphdr));
+}
+
+/*
  * not_ours quickly recognises packets that no balancer needs. This program sees each
  * packet of the tunnel before it is unpacked and merged, about thirty times as many.
  */
@@ -81,7 +90,7 @@ static __always_inline int not_ours(struct __sk_buff *skb)
 	if (skb->protocol != bpf_htons(ETH_P_IP))
 		return 1;
 	if ((void *)(udp + 1) > end)
-		return 0; /* not linear: let the balancer look */
+		return 0; /* let the balancer look */
 	if (ip->protocol != IPPROTO_UDP || ip->ihl != 5)
 		return 0;
 	c = config();
@@ -160,6 +169,7 @@ int from_underlay(struct __sk_buff *skb)
 
 	if (is_vlan(skb))
 		return TCX_NEXT;
+	pull_ports(skb);
 	if (not_ours(skb))
 		return from_outer(skb);
 	if (switched(SWITCH_DIRECT)) {

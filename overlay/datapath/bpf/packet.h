@@ -59,24 +59,29 @@ static __always_inline int is_v4(const struct mesh_addr *a)
 	return a->w[0] == 0 && a->w[1] == 0 && a->w[2] == MESH_V4_PREFIX;
 }
 
+/* ip_headers returns the length of the Ethernet header and of an IP header without options. */
+static __always_inline __u32 ip_headers(const struct __sk_buff *skb)
+{
+	return sizeof(struct ethhdr) + (skb->protocol == bpf_htons(ETH_P_IPV6) ? sizeof(struct ipv6hdr) : sizeof(struct iphdr));
+}
+
 /*
- * linear makes the headers directly readable. It must pull no payload: kernels without the fix for CVE-2024-49978 crash when they
+ * pull makes the first bytes directly readable. It must reach no payload: kernels without the fix for CVE-2024-49978 crash when they
  * split merged datagrams after that.
  */
-static __always_inline void linear(struct __sk_buff *skb)
+static __always_inline void pull(struct __sk_buff *skb, __u32 length)
 {
-	__u32 most = sizeof(struct ethhdr) + (skb->protocol == bpf_htons(ETH_P_IPV6) ? sizeof(struct ipv6hdr) : sizeof(struct iphdr));
 	void *data = (void *)(long)skb->data;
 	void *end = (void *)(long)skb->data_end;
 
-	if (data + most > end)
-		bpf_skb_pull_data(skb, skb->len < most ? skb->len : most);
+	if (data + length > end)
+		bpf_skb_pull_data(skb, skb->len < length ? skb->len : length);
 }
 
 /* parse returns 0 for IPv4 and IPv6 packets. */
 static __always_inline int parse(struct __sk_buff *skb, struct packet *p)
 {
-	linear(skb);
+	pull(skb, ip_headers(skb));
 
 	void *data = (void *)(long)skb->data;
 	void *end = (void *)(long)skb->data_end;

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/test/support/eventually"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // The host's IPsec policies apply to answers of published ports, as they do to packets of its processes. A policy that blocks packets to a client blocks its
 // answers. All others are sent through the kernel's output path.
 func TestIPsecPoliciesSeeAnswers(t *testing.T) {
 	t.Parallel()
+	need.Kernel(t, need.IPsecPolicies)
 	for _, v6 := range []bool{false, true} {
 		t.Run(fmt.Sprintf("IPv6 %v", v6), func(t *testing.T) {
 			l := newLab(t)

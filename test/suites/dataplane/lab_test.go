@@ -143,7 +143,9 @@ func (l *lab) addNode(env []string) {
 	l.plug(n.ns, n.addr.String(), n.six.String())
 	l.check(datapath.Mount(filepath.Join(n.dir, "bpf"))) // the daemon has its own mount namespace
 	l.t.Cleanup(func() {
-		n.kill()
+		if n.daemon != nil {
+			n.kill()
+		}
 		_ = exec.Command("ip", "-n", n.ns, "link", "del", wireguard.DeviceName(0)).Run() // also ends its process
 		_ = unix.Unmount(filepath.Join(n.dir, "bpf"), unix.MNT_DETACH)
 	})
@@ -152,7 +154,14 @@ func (l *lab) addNode(env []string) {
 
 func (l *lab) start(n *node) {
 	l.t.Helper()
-	d, err := startDaemon(l.t, n, slices.Concat(l.env, n.env))
+	env := slices.Concat(l.env, n.env)
+	if slices.Contains(env, "DATAPLANE_TEST_DRIVER=bridge") {
+		need.Kernel(l.t, need.LightweightTunnels, need.NftNumgen)
+	}
+	if slices.Contains(env, "DATAPLANE_TEST_IPVS=1") {
+		need.Kernel(l.t, need.NftFib)
+	}
+	d, err := startDaemon(l.t, n, env)
 	l.check(err)
 	n.daemon = d
 }

@@ -28,7 +28,7 @@ func TestCgroupOptions(t *testing.T) {
 
 // The test changes the options of the whole machine, so it runs only in virtual machines.
 func TestCgroupRootKeepsTheHostsOptions(t *testing.T) {
-	// These options are those of test/programs/vm/machine.go.
+	// These options are those of test/programs/vm/qemu/arguments.go.
 	if cmdline, _ := os.ReadFile("/proc/cmdline"); !strings.Contains(string(cmdline), "cryptomgr.notests rdinit=") {
 		t.Skip("changes the options of cgroup2; make test-long STEP=kernels runs this test")
 	}

@@ -24,8 +24,11 @@ const agentDescriptor = "3"
 func (c Config) arguments(k kernel, scratch string) []string {
 	in := func(name string) string { return filepath.Join(scratch, name) }
 	parameters := []string{
-		"console=" + k.arch.console + ",115200", "quiet loglevel=5 no_timer_check panic=-1 oops=panic", noHardening, noAccounting,
+		"console=" + k.arch.console + ",115200", "quiet loglevel=5 no_timer_check panic=-1 oops=panic", noHardening,
 		"random.trust_cpu=on cryptomgr.notests rdinit=/" + guest.Init,
+	}
+	if c.inParallel() {
+		parameters = append(parameters, noAccounting)
 	}
 	arguments := append(c.emulation(),
 		"-machine", k.arch.machine+",memory-backend=memory", "-cpu", k.arch.processor, "-smp", strconv.Itoa(c.Processors),
@@ -43,8 +46,10 @@ func (c Config) arguments(k kernel, scratch string) []string {
 	return arguments
 }
 
-// emulation returns how qemu runs the processors. Those of a machine on a switch take turns in one thread. The host has other machines
-// to run, and the kernel patches its own code whenever a test attaches the first program or rule.
+// inParallel reports whether qemu runs several processors at the same time. Those of a machine on a switch take turns instead. The host has
+// other machines to run, and the kernel patches its own code whenever a test attaches the first program or rule.
+func (c Config) inParallel() bool { return c.Processors > 1 && !c.ICount && c.Switch == nil }
+
 func (c Config) emulation() []string {
 	switch {
 	case c.ICount:

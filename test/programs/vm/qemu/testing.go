@@ -15,11 +15,11 @@ func StartForTest(t testing.TB, c Config) *Machine {
 		return nil
 	}
 	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("Linux %s%s", c.Kernel, m.Console())
-		}
+		console := m.Console()
 		if err := m.Close(); err != nil {
 			t.Error(err)
+		} else if t.Failed() {
+			t.Logf("Linux %s%s", c.Kernel, console)
 		}
 	})
 	return m
