@@ -40,6 +40,13 @@ step_engines() {
 }
 # the data plane and a lab on Linux 6.12, 6.1 and 5.10
 step_kernels() { CI=1 test/programs/vm/run.sh long; }
+# the data plane between two machines, with pairs of kernels, network cards, paths and processors
+step_hardware() {
+	need bin/vm
+	tests ./test/suites/dataplane -v -guests -run '^TestMachines$'
+}
+# two machines with arm64 install the package and serve an application
+step_arm64() { tests ./test/suites/arm64 -v -guests; }
 # the whole control plane with the race detector
 step_race() {
 	race_tests ./meshd/... ./orchestrator/... ./certs/... ./dns/...

@@ -43,8 +43,11 @@ step_churn() { rest_of ./test/suites/churn; }
 step_packages() { test/suites/hosts/packages.sh; }
 # test-full: types, tests and bundle of the dashboard's scripts
 step_ui() { meshd/dashboard/ui/check.sh; }
-# test-full: the data plane on Debian's kernels, in virtual machines
-step_kernels() { test/programs/vm/run.sh test; }
+# test-full: the data plane on Debian's kernels, and between two virtual machines
+step_kernels() {
+	test/programs/vm/run.sh test
+	tests ./test/suites/dataplane -guests -run '^TestUnfixedKernel$'
+}
 # CI: the linters
 step_lint() { make --no-print-directory lint; }
 # CI: the race detector, where goroutines share most

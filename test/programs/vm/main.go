@@ -10,7 +10,7 @@
 //   - qemu starts the machines. Tests use it to connect several of them.
 //   - guest is their init process.
 //   - kernel.sh downloads kernels, and unfix takes a fix out of one.
-//   - run.sh runs the tests in the table "tests", and those across machines.
+//   - run.sh runs the tests in the table "tests".
 package main
 
 import (

@@ -19,10 +19,13 @@ without() {
 [ "$(uname -m)" = x86_64 ] || without "the virtual machines are x86-64, but this machine is $(uname -m)"
 [ "$(id -u)" -eq 0 ] || without "sharing files with a virtual machine requires root"
 test/programs/vm/setup.sh || without "setup.sh failed; see above"
-[ "$target" = test ] || test/programs/vm/kernel.sh 5.10 # Debian 11 may be removed from the archive's servers; the other kernels still run then
+if [ "$target" = long ]; then
+	test/programs/vm/kernel.sh 5.10 # Debian 11 may be removed from the archive's servers; the other kernels still run then
+	test/programs/vm/kernel.sh 6.1-unfixed
+fi
 go build -o bin/vm ./test/programs/vm || exit 1
 
-# A failure in the guest must reach this script. The guest has one processor, because with two its kernel can crash (see machine.go).
+# A failure in the guest must reach this script. The guest has one processor, because with two its kernel can crash (see qemu/machine.go).
 bin/vm -kernel 6.12 -processors 1 sh -c 'exit 7' 2>/dev/null
 status=$?
 [ $status -eq 7 ] || { echo "a program in the virtual machine exited with status 7, but the host received $status" >&2; exit 1; }

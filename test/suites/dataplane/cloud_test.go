@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // Machines behind the nodes' default route may have addresses in the subnet of an overlay network, even those of its containers and its
@@ -36,7 +35,7 @@ func TestOutsideAddressesInAnOverlaySubnet(t *testing.T) {
 			}
 			reaches := func(who, ns, from, to, server string) {
 				t.Helper()
-				eventually.True(l.t, fmt.Sprintf("%s reaches %s at %s", who, server, to), func() bool {
+				l.await(fmt.Sprintf("%s reaches %s at %s", who, server, to), func() bool {
 					s, err := dial(ns, "tcp", from, to)
 					if err != nil {
 						return false

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // inTunnels returns how many packets the nodes have sent through their tunnels.
@@ -52,7 +51,7 @@ func TestPublishedPortWithoutTunnel(t *testing.T) {
 					}
 				}
 			}
-			eventually.True(l.t, "no packet takes the tunnel", func() bool {
+			l.await("no packet takes the tunnel", func() bool {
 				before := l.inTunnels()
 				calls(1, 1400)
 				return l.inTunnels() == before
@@ -63,7 +62,7 @@ func TestPublishedPortWithoutTunnel(t *testing.T) {
 			for _, transport := range []overlay.Transport{overlay.TransportVXLAN, overlay.TransportDirect} {
 				l.transport = transport
 				l.settle()
-				eventually.True(l.t, "the stream goes on by "+string(transport), func() bool {
+				l.await("the stream goes on by "+string(transport), func() bool {
 					before, rounds := l.inTunnels(), stream.rounds.Load()
 					for deadline := time.Now().Add(patience); stream.rounds.Load() < rounds+10 && time.Now().Before(deadline); {
 						time.Sleep(time.Millisecond) //nolint:forbidigo // the polling interval
@@ -103,7 +102,7 @@ func TestForgedFramesToPublishedPorts(t *testing.T) {
 	}
 	const good = 3 // the client's port of the packets that may arrive
 	buf := make([]byte, 100)
-	eventually.True(l.t, "a frame of a peer to the published port arrives", func() bool {
+	l.await("a frame of a peer to the published port arrives", func() bool {
 		send(stranger, 1, taskPort)
 		send(peer, 2, closedPort)
 		send(peer, good, taskPort)

@@ -248,7 +248,7 @@ func (l *egressLab) failsClosed() {
 		l.nft(n.ns, "flush ruleset; table ip filter { chain DOCKER-USER { }; }; table inet host { chain out { type nat hook postrouting priority 100; oifname eth0 masquerade; }; }")
 		l.leaksNothing("the firewall was replaced")
 		l.check(n.cmd.Process.Signal(syscall.SIGCONT))
-		eventually.True(l.t, "the rules are restored", func() bool { return strings.Contains(l.nft(n.ns, "list tables"), nft.EgressTable) })
+		l.await("the rules are restored", func() bool { return strings.Contains(l.nft(n.ns, "list tables"), nft.EgressTable) })
 		l.through(l.gateway, fixed) // waits for the rest of the repair
 		l.comesFrom(fixed, outside)
 	}
@@ -257,7 +257,7 @@ func (l *egressLab) failsClosed() {
 	l.ip(l.home.ns, "-6", "rule", "del", "priority", "106")
 	l.leaksNothing("the routing rules were deleted")
 	l.check(l.home.cmd.Process.Signal(syscall.SIGCONT))
-	eventually.True(l.t, "the routing rules are restored", func() bool {
+	l.await("the routing rules are restored", func() bool {
 		return strings.Count(l.sh("ip", "-n", l.home.ns, "-4", "rule")+l.sh("ip", "-n", l.home.ns, "-6", "rule"), "106:") == 2
 	})
 	l.through(l.gateway, fixed)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/overlay/overlaytest"
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 const wireGuardPort = 51820
@@ -43,7 +42,7 @@ func TestEncryptedIngressShowsNothing(t *testing.T) {
 			l.encrypted = false
 			l.settle()
 			l.says("tcp4", entry.addr, clientAddr, 1)
-			eventually.True(l.t, "the capture detects unencrypted data", func() bool { return wire.Clear() > 0 })
+			l.await("the capture detects unencrypted data", func() bool { return wire.Clear() > 0 })
 		})
 	}
 }
@@ -52,7 +51,7 @@ func TestEncryptedIngressShowsNothing(t *testing.T) {
 func (l *lab) says(network string, node netip.Addr, client string, times int) {
 	l.t.Helper()
 	wait := time.Duration(0)
-	eventually.True(l.t, "exchange of the secret by "+network, func() bool {
+	l.await("exchange of the secret by "+network, func() bool {
 		s, err := dial(l.client, network, "", net.JoinHostPort(node.String(), strconv.Itoa(published)))
 		if err != nil {
 			return false

@@ -14,7 +14,6 @@ import (
 
 	"github.com/meshd/meshd/ipvs/lvs"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // intruder is the address of another node. Its last bytes are the same as those of the first node's address.
@@ -88,7 +87,7 @@ func TestOtherNodesReachOnlyPublishedPorts(t *testing.T) {
 			l.check(in(l.nodes[0].ns, func() (err error) { tunnel, err = net.Dial("udp4", l.nodes[1].addr.String()+":4789"); return err }))
 			defer tunnel.Close()
 			buf := make([]byte, 100)
-			eventually.True(l.t, "a datagram to the published port arrives", func() bool {
+			l.await("a datagram to the published port arrives", func() bool {
 				for _, port := range []uint16{closedPort, taskPort} {
 					_, err := tunnel.Write(datagram(netip.MustParseAddrPort(clientAddr+":9"), netip.AddrPortFrom(far.mesh, port), l.nodes[0].addr))
 					l.check(err)

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // filter loads rules on a node, as its administrator would.
@@ -52,7 +50,7 @@ func TestHostFirewallDecidesOnPublishedPorts(t *testing.T) {
 		{"the prerouting hook", "flush ruleset; add table ip raw; add chain ip raw pre { type filter hook prerouting priority -300; }; add rule ip raw pre tcp dport 8080 iifname eth0 drop", false, true, true},
 	} {
 		l.filter(n, c.rules)
-		eventually.True(l.t, c.what+": meshd's rules are loaded", func() bool {
+		l.await(c.what+": meshd's rules are loaded", func() bool {
 			return strings.Contains(l.sh("ip", "netns", "exec", n.ns, "nft", "list", "tables"), "ip meshd_input") &&
 				(!strings.HasPrefix(c.what, closedByPolicy) || strings.HasSuffix(strings.Join(strings.Fields(l.sh("ip", "netns", "exec", n.ns, "nft", "list", "chain", "inet", "fw", "input")), " "), `comment "meshd" } }`))
 		})

@@ -8,8 +8,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // Tasks whose networks are all internal answer clients of their published ports. They cannot connect to outside addresses or to published ports themselves.
@@ -52,7 +50,7 @@ func (l *lab) clientIsAnswered() {
 			}
 			to := netip.AddrPortFrom(addr, published).String()
 			answered := map[string]bool{}
-			eventually.True(l.t, fmt.Sprintf("%s at %s reaches every task", network, to), func() bool {
+			l.await(fmt.Sprintf("%s at %s reaches every task", network, to), func() bool {
 				s, err := call(l.client, network, to, 2000)
 				if err != nil {
 					l.t.Logf("%s at %s: %v", network, to, err)

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/need"
 )
 
@@ -44,7 +43,7 @@ func TestIPsecPoliciesSeeAnswers(t *testing.T) {
 					l.check(err)
 					defer open.Close()
 					l.sh("ip", "-n", n.ns, "xfrm", "policy", "add", "src", own.String(), "dst", client, "dir", "out", "action", "block")
-					eventually.True(l.t, "the policy blocks answers", func() bool {
+					l.await("the policy blocks answers", func() bool {
 						l.check(open.SetDeadline(time.Now().Add(patience / 2)))
 						return open.mirrors(network, []byte("x")) != nil
 					})
@@ -95,7 +94,7 @@ func TestPublishedPortThroughIPsec(t *testing.T) {
 		delete(l.out, only)
 		l.settle()
 		for _, network := range []string{"tcp4", "udp4"} {
-			eventually.True(l.t, "answers by "+network, func() bool {
+			l.await("answers by "+network, func() bool {
 				_, err := call(l.client, network, n.published(), 1)
 				return err == nil
 			})

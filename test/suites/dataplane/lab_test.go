@@ -71,8 +71,8 @@ type lab struct {
 	resolver uint16
 	// If limited is set, the balancers refuse packets that do not fit into the tunnel, as in meshd. A first long datagram is lost then.
 	limited bool
-	// If faulty is set, the test disturbs the path, and SYNs may be lost.
-	faulty atomic.Bool
+	// faults counts the reasons for which a path may not be healthy now. SYNs may be lost then.
+	faults atomic.Int32
 }
 
 type node struct {

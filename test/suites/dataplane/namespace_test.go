@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	machines "github.com/meshd/meshd/cmd/meshctl/lab" // the name lab is used by a type
+	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/packets"
 )
 
@@ -76,6 +77,14 @@ func run(command []string) (string, error) {
 // in runs f on a thread in a namespace of this machine. Sockets that f opens stay in it.
 func in(ns string, f func() error) error { return machines.InNetns(ns, f) }
 
+// await waits until a change has taken effect. Until then, SYNs may be lost.
+func (l *lab) await(what string, ok func() bool) {
+	l.t.Helper()
+	l.faults.Add(1)
+	defer l.faults.Add(-1)
+	eventually.True(l.t, what, ok)
+}
+
 // connect opens a connection from a namespace. If a SYN is lost, the test fails although TCP has repeated it.
 func connect(ns string, d packets.Dialer) (c net.Conn, err error) {
 	p, lost := placeOf(ns), false
@@ -93,7 +102,7 @@ func connect(ns string, d packets.Dialer) (c net.Conn, err error) {
 			return err
 		})
 	}
-	if lost && !p.lab.faulty.Load() {
+	if lost && p.lab.faults.Load() == 0 {
 		p.lab.owner.Errorf("the first SYN from %s (%s) to %s was lost", c.LocalAddr(), ns, d.To)
 	}
 	return c, err

@@ -5,8 +5,6 @@ import (
 	"net/netip"
 	"testing"
 	"time"
-
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // Only containers on a network may reach it. Packets from a machine on the nodes' link, or from a container on a bridge of the engine, must not reach tasks by
@@ -46,7 +44,7 @@ func TestNetworksAreIsolated(t *testing.T) {
 					return err
 				}))
 			}
-			eventually.True(l.t, "a task on the network reaches the service", func() bool { send(near.ns, "", vip); return len(heard) > 0 })
+			l.await("a task on the network reaches the service", func() bool { send(near.ns, "", vip); return len(heard) > 0 })
 			for who, ns := range map[string]string{"a machine outside": l.client, "a container on the engine's bridge": plain} {
 				for range 5 {
 					for _, to := range []string{vip, near.user.String(), far.user.String(), near.mesh.String(), far.mesh.String()} {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/packets"
 )
 
@@ -137,14 +136,12 @@ func serviceForEach(s *ipvs.State, tasks []*task) {
 // awaitPath waits until packets take the path. Cards need some seconds to find their link.
 func (l *lab) awaitPath(p path, tasks []*task) {
 	l.t.Helper()
-	l.faulty.Store(true)
-	defer l.faulty.Store(false)
 	for _, n := range l.nodes {
 		l.awaitUplink(n.addr)
 		l.awaitUplink(n.six)
 	}
 	for i, c := range tasks {
-		eventually.True(l.t, "the tasks reach each other on the path "+string(p), func() bool {
+		l.await("the tasks reach each other on the path "+string(p), func() bool {
 			before := l.inTunnels()
 			_, err := call(c.ns, "tcp", netip.AddrPortFrom(tasks[1-i].user, taskPort).String(), 1)
 			return err == nil && (l.inTunnels() == before) == (p == direct || p == wireGuard)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/overlay/policy"
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // Refusals reach a client outside through every node, with and without direct server return. Quick repetitions take the tunnel's shortcut.
@@ -53,6 +52,6 @@ func (l *policyLab) testDetachedStage() {
 	for _, link := range before {
 		l.check(os.Remove(link))
 	}
-	eventually.True(l.t, "the links are back", func() bool { return len(links()) == len(before) })
+	l.await("the links are back", func() bool { return len(links()) == len(before) })
 	l.expect(false, web.node.ns, policy.TCP, netip.AddrPortFrom(web.mesh, taskPort))
 }

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 const (
@@ -58,7 +57,7 @@ func testPublishedOnChosenAddresses(t *testing.T, l *lab) {
 	l.secondLink()
 	l.publishOn()
 	l.serve(far.ns, taskPort)
-	eventually.True(l.t, "published ports are open on the second device", func() bool {
+	l.await("published ports are open on the second device", func() bool {
 		s, err := call(l.client, "tcp4", secondNode+":8080", 1)
 		return err == nil && s.seen.Addr() == netip.MustParseAddr(secondClient)
 	})
@@ -166,7 +165,7 @@ func testPublishedPortFromPlainContainers(t *testing.T, l *lab) {
 	l.sh("ip", "netns", "exec", near.ns, "nft", "add table ip own; add chain ip own out { type filter hook output priority 0; };"+
 		" add rule ip own out ct state != established drop")
 	l.settle()
-	eventually.True(l.t, "published ports are open on the bridge", func() bool {
+	l.await("published ports are open on the bridge", func() bool {
 		_, err := call(plain, "tcp4", l.nodes[0].published(), 1)
 		return err == nil
 	})

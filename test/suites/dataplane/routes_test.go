@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // received returns the number of packets that a device has received.
@@ -27,7 +26,7 @@ func (l *lab) received(ns, dev string) int {
 // some time after ip(8) has returned.
 func (l *lab) awaitUplink(node netip.Addr) {
 	l.t.Helper()
-	eventually.True(l.t, "the node refuses a connection to a closed port", func() bool {
+	l.await("the node refuses a connection to a closed port", func() bool {
 		_, err := call(l.client, "tcp", netip.AddrPortFrom(node, published+1).String(), 1)
 		return errors.Is(err, syscall.ECONNREFUSED)
 	})

@@ -8,7 +8,6 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // nft runs nft(8) in a namespace.
@@ -39,7 +38,7 @@ func ipOf(a netip.Addr) string {
 func (l *lab) reaches(caller, server *task) {
 	l.t.Helper()
 	to := netip.AddrPortFrom(netip.MustParseAddr(vip), taskPort).String()
-	eventually.True(l.t, "an answer through the virtual IP", func() bool {
+	l.await("an answer through the virtual IP", func() bool {
 		_, err := call(caller.ns, "tcp", to, 1)
 		return err == nil
 	})

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/vlan"
 )
 
@@ -61,7 +60,7 @@ func TestPublishedPortOnVLANs(t *testing.T) {
 			}
 			for _, a := range addrs {
 				to := net.JoinHostPort(a.String(), strconv.Itoa(published))
-				eventually.True(l.t, "published ports are open on the device of "+to, func() bool {
+				l.await("published ports are open on the device of "+to, func() bool {
 					_, err := call(l.client, "udp4", to, 1)
 					return err == nil
 				})

@@ -16,7 +16,6 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/test/support/eventually"
 )
 
 // vpnDevice is the name of a VPN's device on both machines. vpnMTU and vpnTable are as in Tailscale.
@@ -142,7 +141,7 @@ func (l *lab) only(c *task) {
 func (l *lab) serves(c *task, ns string, from, to netip.Addr) {
 	l.t.Helper()
 	at := netip.AddrPortFrom(to, published).String()
-	eventually.True(l.t, "an answer from "+at, func() bool {
+	l.await("an answer from "+at, func() bool {
 		_, err := call(ns, "tcp", at, 1)
 		return err == nil
 	})
@@ -155,7 +154,7 @@ func (l *lab) serves(c *task, ns string, from, to netip.Addr) {
 	l.check(err)
 	defer s.Close()
 	wait := time.Duration(0)
-	eventually.True(l.t, "datagrams in fragments from "+at, func() bool {
+	l.await("datagrams in fragments from "+at, func() bool {
 		wait += 50 * time.Millisecond // a datagram is lost until its sender learns the MTU
 		l.check(s.SetDeadline(time.Now().Add(wait)))
 		return s.mirrors("udp", bytes.Repeat([]byte("x"), 5000)) == nil
@@ -225,7 +224,7 @@ func testPublishedPortThroughVPN(t *testing.T, l *lab, kind string) {
 
 	// The node routes for the VPN. Answers to calls of its cluster address must not return directly from the other node.
 	if !l.bridge() {
-		eventually.True(l.t, "the nodes send direct frames", func() bool {
+		l.await("the nodes send direct frames", func() bool {
 			before := l.inTunnels()
 			_, err := call(near.ns, "tcp", netip.AddrPortFrom(far.user, taskPort).String(), 1)
 			return err == nil && l.inTunnels() == before
@@ -271,7 +270,7 @@ func TestVPNBetweenNodes(t *testing.T) {
 		l.vpn("tun", a, b)
 		l.serve(server.ns, taskPort)
 		for _, c := range l.tasks {
-			eventually.True(l.t, "the MTU of containers fits into the VPN", func() bool {
+			l.await("the MTU of containers fits into the VPN", func() bool {
 				return strings.Contains(l.sh("ip", "-n", c.ns, "link", "show", "eth1"), " mtu 1230 ")
 			})
 		}
