@@ -92,7 +92,7 @@ func (m *machine) boot() error {
 	if err != nil {
 		return err
 	}
-	systemd := []string{"unshare", "--pid", "--fork", "--mount-proc", "--propagation=shared", "/lib/systemd/systemd", "--unit=basic.target"}
+	systemd := strings.Fields("unshare --pid --fork --mount-proc --propagation=shared /lib/systemd/systemd --unit=basic.target --show-status=no")
 	if _, err := m.Start(systemd, []string{"container=other"}, io.Discard, nil); err != nil {
 		return err
 	}

@@ -60,6 +60,7 @@ func matrix() []pairing {
 		}},
 		{[2]string{"6.1-arm64", "6.12-arm64"}, []row{
 			try(direct, plain, e1000e),
+			try(withBridge, virtio, virtio),
 		}},
 	}
 }
