@@ -50,8 +50,8 @@ func TestMainJob(t *testing.T) {
 		meshctl service create --detach --no-resolve-image --name web --mode global --hostname '{{.Node.Hostname}}' \
 			--network back --publish 8080:8080 sample serve`)
 	wait.NoError(t, "both nodes serve with eBPF", func() error {
-		out, err := manager.shell("meshctl net check")
-		if err == nil && strings.Count(out, "2 tasks, 0 differences; data path ebpf") != 2 {
+		out, err := manager.shell("meshctl service ls; meshctl net check")
+		if err == nil && (!strings.Contains(out, "2/2") || strings.Count(out, " 0 differences; data path ebpf") != 2) {
 			err = errors.New(out)
 		}
 		return err
