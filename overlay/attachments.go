@@ -96,8 +96,8 @@ func (o *Overlay) Attachments() []Attachment {
 	return out
 }
 
-// absentFor is how long Namespace caches the result that a container has no interface.
-const absentFor = 50 * time.Millisecond
+// absentFor is how long the result holds that a container has no interface, and presentFor how long Ended believes the opposite.
+const absentFor, presentFor = 50 * time.Millisecond, 500 * time.Millisecond
 
 // Namespace opens the network namespace of the container with an address on a network. It returns nil if
 // the interface is not in a container yet, or the container has ended. There may be thousands of such containers, and
@@ -118,6 +118,28 @@ func (o *Overlay) Namespace(vni uint32, addr netip.Addr) (*os.File, error) {
 		return o.kernel.namespace(ports[i].nsid)
 	}
 	return nil, nil
+}
+
+// Ended reports whether no container of this node has an address on a network, or routes for it. That is unknown before the first state.
+func (o *Overlay) Ended(vni uint32, addr netip.Addr) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	inRange := func(r Range) bool { return r.Prefix.Contains(addr) }
+	if o.state == nil || slices.ContainsFunc(o.state.network(vni).Ranges, inRange) {
+		return false
+	}
+	is := func(p port) bool { return p.VNI == vni && p.hasAddr(addr) }
+	if time.Since(o.listedAt) < presentFor && slices.ContainsFunc(o.listed, is) {
+		return false
+	}
+	if time.Since(o.listedAt) >= absentFor {
+		ports, err := o.kernel.ports()
+		if err != nil {
+			return false
+		}
+		o.listed, o.listedAt = ports, time.Now()
+	}
+	return !slices.ContainsFunc(o.listed, is)
 }
 
 // ErrBadAttachment means that an attachment is incomplete or invalid.

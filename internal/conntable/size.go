@@ -55,9 +55,6 @@ func (l Limit) Reserve() uint32 { return min(uint32(l)/16, maxReserve) }
 // Capacity returns the number of connections in a full table with a full queue.
 func (l Limit) Capacity() uint32 { return uint32(l) + l.Queue() }
 
-// Crowded returns the number of connections from which a table is under pressure.
-func (l Limit) Crowded() int { return int(l) / 4 * 3 }
-
 // Apply sets the sizes of the table in spec. A connection has at most so many entries.
 func (l Limit) Apply(spec *ebpf.CollectionSpec, entries uint32) error {
 	spec.Maps["flows"].MaxEntries = entries * l.Capacity()

@@ -3,49 +3,18 @@ package conntable
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/cilium/ebpf"
 )
 
-const (
-	// SweepInterval is the usual time between two sweeps, and QuietInterval the time while all connections are established.
-	SweepInterval, QuietInterval = 20 * time.Second, 10 * time.Minute
-	// The pause after a sweep is so many times as long as the sweep.
-	pauseFactor, crowdedPauseFactor = 200, 50
-)
-
-// Schedule decides when a table is swept, so that this takes a small part of a processor. The zero value is due.
-type Schedule struct {
-	last time.Time
-	took time.Duration
-}
-
-// Due reports whether the table should be swept now.
-func (s Schedule) Due(t Table) bool {
-	since := time.Since(s.last)
-	if since < max(SweepInterval*3/4, crowdedPauseFactor*s.took) {
-		return false
-	}
-	c, err := t.Counts()
-	if err != nil || since >= QuietInterval {
-		return true
-	}
-	crowded, expiring := c.Occupied() >= t.Limit.Crowded(), c.Parts != [parts]int32{Established: c.Parts[Established]}
-	return crowded && expiring || (crowded || expiring) && since >= pauseFactor*s.took
-}
-
-// Swept returns the schedule after a sweep that began at the given time.
-func Swept(began time.Time) Schedule { return Schedule{last: began, took: time.Since(began)} }
-
 // Recount corrects the programs' counts. It calls scan, which counts all connections, and then remove, which counts those that it removes.
-func (t Table) Recount(scan func(found *Counts, crowded bool) error, remove func(removed *Counts) error) error {
+func (t Table) Recount(scan func(found *Counts) error, remove func(removed *Counts) error) error {
 	before, err := t.Counts()
 	if err != nil {
 		return err
 	}
 	var found, removed Counts
-	if err := scan(&found, before.Occupied() >= t.Limit.Crowded()); err != nil {
+	if err := scan(&found); err != nil {
 		return err
 	}
 	after, err := t.Counts()

@@ -45,6 +45,8 @@ type Table struct {
 	Occupancy, Admission *ebpf.Map
 	// NoMemory is nil while the programs are those of a release without that map.
 	NoMemory *ebpf.Map
+	// StaleAt is needed only for a Schedule.
+	StaleAt *ebpf.Map
 }
 
 // Counts returns what the programs have counted.
@@ -55,6 +57,14 @@ func (t Table) Counts() (*Counts, error) {
 	}
 	return c, nil
 }
+
+// UnderPressure reports whether the table is half full. Dead entries then leave at once, so that they never cause a refusal.
+func (t Table) UnderPressure() bool {
+	c, err := t.Counts()
+	return err == nil && t.isUnderPressure(c)
+}
+
+func (t Table) isUnderPressure(c *Counts) bool { return c.Occupied() >= int(t.Limit/2) }
 
 // Status says how full a table is.
 type Status struct {

@@ -34,27 +34,24 @@ func (t Tracking) Part() Part { return Part(t.Account / clients % parts) }
 // Expiring is the account for an entry that user space adds, if it will expire soon. It does not count towards the limit.
 const Expiring = uint16(Queued) * clients
 
-// Times after which a silent connection expires, in seconds.
+// Times after which a silent connection expires, in seconds. An established one never does.
 const (
-	// TimeWait is for closed connections, as in Linux.
-	TimeWait = 60
+	// ResetTime is for connections that a container has reset, and TimeWait for other closed ones. Both are those of Linux.
+	ResetTime, TimeWait = 10, 60
 	// IdleTime is for UDP flows (RFC 4787 REQ-5) and handshakes.
 	IdleTime = 120
-	// GivenUpTime is for connections with unacknowledged data. TCP repeats that at least every two minutes, until it gives up.
-	GivenUpTime = 15 * 60
-	// ForgottenTime is for established connections, but only in a crowded table.
-	ForgottenTime = 5 * 24 * 60 * 60
 )
 
 // Expired reports whether a TCP connection that has been silent for so many seconds may be removed.
-func (t Tracking) Expired(idle int32, crowded bool) bool {
+func (t Tracking) Expired(idle int32) bool {
 	switch {
+	case (t.Far|t.Near)&Reset != 0:
+		return idle > ResetTime
 	case t.Closed():
 		return idle > TimeWait
-	case t.Part() != Established:
-		return idle > IdleTime
-	case t.Far&Nothing != 0:
-		return idle > GivenUpTime
 	}
-	return crowded && idle > ForgottenTime
+	return t.Part() != Established && idle > IdleTime
 }
+
+// MayGoStale reports whether an end of an established connection may drop its socket without another packet.
+func (t Tracking) MayGoStale() bool { return t.Part() == Established && t.Far|t.Near != 0 }

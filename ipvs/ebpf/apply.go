@@ -37,6 +37,7 @@ func (t *table) apply(want ipvs.State) error {
 		}
 	}
 	for _, a := range plan.RemoveClients {
+		t.departures++
 		noteOn(a.VNI, a.Addr, ignoreMissing(t.maps.Clients.Delete(clientKeyOf(a))))
 	}
 	note("published ports", t.putBits(publishedBits(want.Services)))
@@ -186,6 +187,7 @@ func (t *table) drop(old entry, keep []ipvs.Backend) error {
 
 // dropBackend deletes a backend, and adds its counters to those of its service.
 func (t *table) dropBackend(k backendKey) error {
+	t.departures++
 	if err := ignoreMissing(t.maps.Backends.Delete(k)); err != nil {
 		return err
 	}

@@ -37,6 +37,7 @@ const (
 	balanceMapLoads               = "loads"
 	balanceMapMeshStages          = "mesh_stages"
 	balanceMapMeshSwitches        = "mesh_switches"
+	balanceMapMissing             = "missing"
 	balanceMapNoMemory            = "no_memory"
 	balanceMapNode                = "node"
 	balanceMapNodeAddrs           = "node_addrs"
@@ -49,6 +50,7 @@ const (
 	balanceMapServices            = "services"
 	balanceMapSlots               = "slots"
 	balanceMapSockets             = "sockets"
+	balanceMapStaleAt             = "stale_at"
 	balanceMapStrangers           = "strangers"
 	balanceMapSuspects            = "suspects"
 	balanceMapTargets             = "targets"
@@ -138,6 +140,7 @@ type balanceMapSpecs struct {
 	Loads          *ebpf.MapSpec `ebpf:"loads"`
 	MeshStages     *ebpf.MapSpec `ebpf:"mesh_stages"`
 	MeshSwitches   *ebpf.MapSpec `ebpf:"mesh_switches"`
+	Missing        *ebpf.MapSpec `ebpf:"missing"`
 	NoMemory       *ebpf.MapSpec `ebpf:"no_memory"`
 	Node           *ebpf.MapSpec `ebpf:"node"`
 	NodeAddrs      *ebpf.MapSpec `ebpf:"node_addrs"`
@@ -150,6 +153,7 @@ type balanceMapSpecs struct {
 	Services       *ebpf.MapSpec `ebpf:"services"`
 	Slots          *ebpf.MapSpec `ebpf:"slots"`
 	Sockets        *ebpf.MapSpec `ebpf:"sockets"`
+	StaleAt        *ebpf.MapSpec `ebpf:"stale_at"`
 	Strangers      *ebpf.MapSpec `ebpf:"strangers"`
 	Suspects       *ebpf.MapSpec `ebpf:"suspects"`
 	Targets        *ebpf.MapSpec `ebpf:"targets"`
@@ -209,6 +213,7 @@ type balanceMaps struct {
 	Loads          *ebpf.Map `ebpf:"loads"`
 	MeshStages     *ebpf.Map `ebpf:"mesh_stages"`
 	MeshSwitches   *ebpf.Map `ebpf:"mesh_switches"`
+	Missing        *ebpf.Map `ebpf:"missing"`
 	NoMemory       *ebpf.Map `ebpf:"no_memory"`
 	Node           *ebpf.Map `ebpf:"node"`
 	NodeAddrs      *ebpf.Map `ebpf:"node_addrs"`
@@ -221,6 +226,7 @@ type balanceMaps struct {
 	Services       *ebpf.Map `ebpf:"services"`
 	Slots          *ebpf.Map `ebpf:"slots"`
 	Sockets        *ebpf.Map `ebpf:"sockets"`
+	StaleAt        *ebpf.Map `ebpf:"stale_at"`
 	Strangers      *ebpf.Map `ebpf:"strangers"`
 	Suspects       *ebpf.Map `ebpf:"suspects"`
 	Targets        *ebpf.Map `ebpf:"targets"`
@@ -253,6 +259,7 @@ func (m *balanceMaps) Close() error {
 		m.Loads,
 		m.MeshStages,
 		m.MeshSwitches,
+		m.Missing,
 		m.NoMemory,
 		m.Node,
 		m.NodeAddrs,
@@ -265,6 +272,7 @@ func (m *balanceMaps) Close() error {
 		m.Services,
 		m.Slots,
 		m.Sockets,
+		m.StaleAt,
 		m.Strangers,
 		m.Suspects,
 		m.Targets,

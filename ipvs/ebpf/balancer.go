@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/cilium/ebpf/ringbuf"
+	"golang.org/x/time/rate"
 
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
@@ -30,6 +31,12 @@ type Balancer struct {
 	sweeps sync.WaitGroup
 	// miscounted is set when this process has changed connections, which the programs have not counted.
 	miscounted atomic.Bool
+	// departed is set when backends or containers have left the state.
+	departed atomic.Bool
+
+	sweeping sync.Mutex // guards the next two, and is taken before mu
+	schedule conntable.Schedule
+	hourly   rate.Sometimes
 
 	mu        sync.Mutex // guards all below
 	objects   *objects
@@ -41,12 +48,11 @@ type Balancer struct {
 	socketsAttached bool
 	names           map[ipvs.Key]string
 	tally           tally
-	targets         map[targetKey]bool    // desired
-	reports         *ringbuf.Reader       // of Suspects, or nil
-	injector        *os.File              // a packet socket, or nil
-	missing         map[backendKey]uint32 // of the last sweep
-	sockets         conntable.ListSockets // or nil
-	stopSweeps      func()                // nil until the first Set
+	targets         map[targetKey]bool // desired
+	reports         *ringbuf.Reader    // of Suspects, or nil
+	injector        *os.File           // a packet socket, or nil
+	containers      Containers         // or nil
+	stopSweeps      func()             // nil until the first Set
 }
 
 var _ ipvs.Balancer = (*Balancer)(nil)
@@ -76,7 +82,7 @@ func New(c Config) (*Balancer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load balancer programs: %w", err)
 	}
-	b := &Balancer{config: c, netns: netns, objects: o}
+	b := &Balancer{config: c, netns: netns, objects: o, hourly: rate.Sometimes{Interval: time.Hour}}
 	_ = b.openInjectorLocked() // sweeps run on any thread; without the privilege, each use reports the error
 	return b, nil
 }
@@ -110,6 +116,10 @@ func (b *Balancer) setLocked(want ipvs.State) error {
 		return fmt.Errorf("read load balancer maps: %w", err)
 	}
 	applied := b.held.apply(want)
+	if b.held.departures > 0 {
+		b.held.departures = 0
+		b.departed.Store(true)
+	}
 	running := b.runLocked() // also after errors: most of the state may have been written
 	if applied != nil {
 		b.held = nil // some changes may be incomplete

@@ -1,6 +1,7 @@
 package ebpf
 
 import (
+	"fmt"
 	"maps"
 	"net/netip"
 	"testing"
@@ -119,15 +120,28 @@ func TestTableRefusesLargeClientsFirst(t *testing.T) {
 	}
 }
 
-func TestTableForgetsOnlyUnderPressure(t *testing.T) {
+func TestTableKeepsSilentConnections(t *testing.T) {
 	p := newPair(t)
-	spared, forgotten := p.conn(toLocalTask, 1, 1), p.conn(toLocalTask, 1, 2)
-	p.a.want("two connections", spared.open() && forgotten.open())
-	p.wait(100 * conntable.ForgottenTime)
-	p.a.want("a connection to work after 500 days", spared.say(byServer))
+	silent := p.conn(toLocalTask, 1, 1)
+	p.a.want("a connection", silent.open())
 	p.fill(toLocalTask, 2)
-	p.wait(conntable.ForgottenTime - 3600)
-	p.a.want("only the older one to go", spared.say(byServer) && !forgotten.say(byServer))
+	p.wait(100 * forgottenSeconds)
+	p.a.want("it to work after 500 days in a full table", silent.say(byServer))
+}
+
+// The HTTP proxy calls from its node's address for all its visitors.
+func TestNodeIsNoLargeClient(t *testing.T) {
+	p := newPair(t)
+	p = pair{p.b, p.a}.set() // the backend's node gets the small table
+	opened := 0
+	for ; ; opened++ {
+		c := p.conn(toOtherNode, 1, 2000+opened)
+		c.client = fmt.Sprint(nodeA, ":", 2000+opened)
+		if !c.open() {
+			break
+		}
+	}
+	p.b.want("all but the reserve", opened == modelLimit*15/16)
 }
 
 func TestTableExpiresFlowsAndClosedConnections(t *testing.T) {
@@ -149,37 +163,25 @@ func TestTableExpiresFlowsAndClosedConnections(t *testing.T) {
 	})
 }
 
-// A server that waits in vain for the FIN of its client drops the connection without a packet.
-func TestTableTicklesServersOfVanishedClients(t *testing.T) {
-	onEachWay(t, ways[1:], func(p pair, w way) {
-		gone, healthy := p.conn(w, 1, 1), p.conn(w, 1, 2)
-		p.a.want("two connections", gone.open() && gone.shut(byServer) && healthy.open() && healthy.say(byServer))
-		for _, response := range []uint8{ack, rst} {
-			doubtful := p.wait(doubtfulSeconds).doubtful
-			p.a.want("one doubtful connection", len(doubtful) == 1)
-			tickle := parseFrame(t, doubtful[0].tickle().frame())
-			p.a.want("a tickle for it", tickle.sumOK && tickle.src == ap(gone.client) && gone.carry(byClient, tickle))
-			p.a.want("a response", gone.send(byServer, response, ""))
+// A server drops a connection without a packet if it waits in vain for the client's FIN, or for an acknowledgement.
+func TestEntryNodeProbesUnderPressure(t *testing.T) {
+	onEachWay(t, ways[1:3], func(p pair, w way) {
+		closed, unanswered, waiting := p.conn(w, 1, 1), p.conn(w, 1, 2), p.conn(w, 1, 3)
+		p.a.want("three connections", closed.open() && unanswered.open() && waiting.open())
+		p.a.pass(1)
+		p.a.want("their last words", closed.shut(byServer) && unanswered.send(byServer, ack, "data") && waiting.shut(byClient))
+		p.a.want("no probes while there is room", len(p.wait(givenUpSeconds+1).stale.kept) == 0)
+		others := p.fill(w, 2)
+		stale := p.wait(1).stale.kept
+		p.a.want("two probes", len(stale) == 2)
+		for _, c := range stale {
+			probe := parseFrame(t, c.probe().frame())
+			of := map[netip.AddrPort]*conn{ap(closed.client): closed, ap(unanswered.client): unanswered}[probe.src]
+			p.a.want("a probe for one of them", probe.sumOK && of != nil && of.carry(byClient, probe))
+			p.a.want("the numbers of a keepalive after a FIN", of != closed || probe.seq == closed.next[byClient]-1)
+			p.a.want("a reset", of.send(byServer, rst, ""))
 		}
-		p.a.want("the other one to work", healthy.say(byClient) && healthy.send(byClient, rst, ""))
-		p.wait(conntable.TimeWait + 1)
-		p.a.wantEmpty()
-		p.b.wantEmpty()
-	})
-}
-
-func TestTableExpiresWhatServersHaveGivenUp(t *testing.T) {
-	onEachWay(t, ways, func(p pair, w way) {
-		c := p.conn(w, 1, 1)
-		p.a.want("a connection", c.open())
-		last := c.segment(byServer, fin|ack, "")
-		for range 10 {
-			p.a.want("a repeated FIN to arrive", c.carry(byServer, last))
-			p.wait(120)
-		}
-		p.wait(conntable.GivenUpTime)
-		p.a.wantEmpty()
-		p.b.wantEmpty()
+		p.a.want("room for them", p.a.counts().Occupied() == len(others)+1 && waiting.say(byServer))
 	})
 }
 
@@ -226,16 +228,27 @@ func TestTableOutlastsOnlyShortAbsencesOfBackends(t *testing.T) {
 	p.a.set(vipState())
 	p.wait(86400)
 	p.set()
+	p.wait(86400)
 	p.a.want("it to work when its backend is back", c.say(byClient))
 	p.a.set(vipState())
 	p.wait(86400)
+	p.a.restart()
+	p.a.set(vipState())
 	later := p.a.b.newSweep()
 	later.now += missingSeconds + 1
 	p.a.must(later.run())
 	p.a.wantEmpty()
 }
 
-func TestTableAsksSocketsWhereItCannotTickle(t *testing.T) {
+func TestMissingBackendTakesNoRoom(t *testing.T) {
+	p := newPair(t)
+	p.fill(toVIP, 1)
+	p.a.set(vipState())
+	p.wait(1)
+	p.a.wantEmpty()
+}
+
+func TestCheckSocketsRemovesHalfClosedConnections(t *testing.T) {
 	for _, w := range []way{toVIP, toOtherNode} {
 		p := newPair(t)
 		r, closer := p.a, byClient
@@ -255,7 +268,8 @@ func TestTableAsksSocketsWhereItCannotTickle(t *testing.T) {
 			}
 			return true
 		})
-		p.wait(conntable.GivenUpTime + 1)
+		p.wait(conntable.TimeWait)
+		r.sweep() // it corrects the counts
 		r.want("only the one with a socket to stay", r.counts().Occupied() == 1 && all[0].say(1-closer))
 	}
 }

@@ -29,6 +29,7 @@ const (
 	localMapKnown              = "known"
 	localMapLed                = "led"
 	localMapLoads              = "loads"
+	localMapMissing            = "missing"
 	localMapNode               = "node"
 	localMapNodeAddrs          = "node_addrs"
 	localMapPublished          = "published"
@@ -120,6 +121,7 @@ type localMapSpecs struct {
 	Known      *ebpf.MapSpec `ebpf:"known"`
 	Led        *ebpf.MapSpec `ebpf:"led"`
 	Loads      *ebpf.MapSpec `ebpf:"loads"`
+	Missing    *ebpf.MapSpec `ebpf:"missing"`
 	Node       *ebpf.MapSpec `ebpf:"node"`
 	NodeAddrs  *ebpf.MapSpec `ebpf:"node_addrs"`
 	Published  *ebpf.MapSpec `ebpf:"published"`
@@ -173,6 +175,7 @@ type localMaps struct {
 	Known      *ebpf.Map `ebpf:"known"`
 	Led        *ebpf.Map `ebpf:"led"`
 	Loads      *ebpf.Map `ebpf:"loads"`
+	Missing    *ebpf.Map `ebpf:"missing"`
 	Node       *ebpf.Map `ebpf:"node"`
 	NodeAddrs  *ebpf.Map `ebpf:"node_addrs"`
 	Published  *ebpf.Map `ebpf:"published"`
@@ -202,6 +205,7 @@ func (m *localMaps) Close() error {
 		m.Known,
 		m.Led,
 		m.Loads,
+		m.Missing,
 		m.Node,
 		m.NodeAddrs,
 		m.Published,

@@ -142,7 +142,7 @@ func (r *rig) pass(seconds uint32) {
 	r.must(err)
 }
 
-// sweep does what meshd does from time to time, except that it sends no tickles.
+// sweep does what meshd does from time to time, except that it sends no probes.
 func (r *rig) sweep() *sweep {
 	r.t.Helper()
 	s := r.b.newSweep()

@@ -4,20 +4,47 @@ import (
 	"context"
 	"errors"
 	"net/netip"
-	"time"
-
-	"golang.org/x/time/rate"
 
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/internal/tick"
 )
 
-// CheckSockets lets a table that fills up remove half-closed connections that no longer exist. list visits the TCP connections of
-// a container of this node, and reports whether it could.
-func (b *Balancer) CheckSockets(list func(vni uint32, container netip.Addr, visit func(local, remote netip.AddrPort)) bool) {
+// Containers tells the balancer about the containers of this node, each of which it names by an address on a network.
+type Containers interface {
+	// Ended reports whether no container of this node has the address, or routes for it.
+	Ended(vni uint32, container netip.Addr) bool
+	// Sockets visits the TCP connections of a container. It reports whether those are all that the container has.
+	Sockets(vni uint32, container netip.Addr, visit func(local, remote netip.AddrPort)) (complete bool)
+	// Probe makes a container reset those of the connections that it does not have. Each has the local end first.
+	Probe(vni uint32, container netip.Addr, connections [][2]netip.AddrPort) error
+}
+
+// CheckContainers lets the balancer find the connections that containers have dropped without a packet.
+func (b *Balancer) CheckContainers(c Containers) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.sockets = list
+	b.containers = c
+}
+
+// Sweep removes the connections that have expired, and has those reset that no longer exist. The balancer does so by itself from time
+// to time.
+func (b *Balancer) Sweep() error {
+	b.sweeping.Lock()
+	defer b.sweeping.Unlock()
+	s := b.newSweep()
+	if s == nil {
+		b.miscounted.Store(true)
+		return nil
+	}
+	var err error
+	b.schedule = conntable.Sweep(func() bool {
+		err = errors.Join(s.run(), b.probe(s.stale.kept))
+		return s.watching
+	})
+	if s.affinitiesFull {
+		b.hourly.Do(func() { s.log.Warn("affinity table full, further clients keep their task only until the tasks change") })
+	}
+	return err
 }
 
 // startSweepsLocked starts the goroutine that removes expired entries. Close ends it.
@@ -27,35 +54,26 @@ func (b *Balancer) startSweepsLocked() {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	b.stopSweeps = cancel
-	b.sweeps.Go(func() { b.sweepRegularly(ctx) })
+	log := b.config.Logger
+	b.sweeps.Go(func() {
+		for first := true; first || tick.Sleep(ctx, b.connections().PollInterval()); first = false {
+			if !b.sweepIsDue() {
+				continue
+			}
+			if err := b.Sweep(); err != nil {
+				log.Warn("cannot remove expired connections", "error", err)
+			}
+		}
+	})
 }
 
-func (b *Balancer) sweepRegularly(ctx context.Context) {
-	var schedule conntable.Schedule
-	probed, hourly := time.Now(), rate.Sometimes{Interval: time.Hour}
-	for first := true; first || tick.Sleep(ctx, conntable.SweepInterval); first = false {
-		if !b.miscounted.Swap(false) && !schedule.Due(b.connections()) {
-			continue
-		}
-		began := time.Now()
-		s := b.newSweep()
-		if s == nil {
-			b.miscounted.Store(true)
-			continue
-		}
-		err := s.run()
-		schedule = conntable.Swept(began)
-		if time.Since(probed) >= conntable.QuietInterval {
-			probed = began
-			err = errors.Join(err, b.tickle(s.doubtful))
-		}
-		if err != nil {
-			s.log.Warn("cannot remove expired connections", "error", err)
-		}
-		if s.affinitiesFull {
-			hourly.Do(func() { s.log.Warn("affinity table full, further clients keep their task only until the tasks change") })
-		}
+func (b *Balancer) sweepIsDue() bool {
+	b.sweeping.Lock()
+	defer b.sweeping.Unlock()
+	if b.departed.Swap(false) {
+		b.schedule.Watch()
 	}
+	return b.miscounted.Swap(false) || b.schedule.Due(b.connections())
 }
 
 func (b *Balancer) connections() conntable.Table {
@@ -67,7 +85,7 @@ func (b *Balancer) connections() conntable.Table {
 func (b *Balancer) connectionsLocked() conntable.Table {
 	return conntable.Table{
 		Limit:     conntable.Limit(b.config.Connections),
-		Occupancy: b.objects.Occupancy, Admission: b.objects.Admission, NoMemory: b.objects.NoMemory,
+		Occupancy: b.objects.Occupancy, Admission: b.objects.Admission, NoMemory: b.objects.NoMemory, StaleAt: b.objects.StaleAt,
 	}
 }
 
@@ -79,40 +97,10 @@ func (b *Balancer) newSweep() *sweep {
 		return nil
 	}
 	s := &sweep{maps: &b.objects.balanceMaps, table: b.connectionsLocked(), log: b.config.Logger, now: conntable.Now()}
-	s.backends, s.missing, s.missingBefore = map[backendKey]bool{}, map[backendKey]uint32{}, b.missing
-	b.missing, s.sockets = s.missing, s.table.Sockets(b.sockets)
+	s.pressed, s.backends = s.table.UnderPressure(), map[backendKey]bool{}
+	s.proof = conntable.NewProof(b.containers, s.pressed)
 	for k := range all[backendKey, uint32](s.maps.Backends, &s.err) {
 		s.backends[k] = true
 	}
-	for k := range all[clientKey, clientEntry](s.maps.Clients, &s.err) {
-		s.backends[backendKey{Addr: k.Addr}] = true
-	}
-	for k := range b.targets {
-		s.backends[backendKey{Addr: k.Addr}] = true
-	}
 	return s
-}
-
-// tickle sends an empty segment in the name of each client. A backend that has dropped the connection in silence responds with a
-// reset, which closes the entries on all nodes. Otherwise it repeats its last ACK.
-func (b *Balancer) tickle(connections []tracked) error {
-	for _, c := range connections {
-		b.mu.Lock()
-		err := b.injectLocked(c.tickle(), retryMark)
-		b.mu.Unlock()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// tickle returns the segment for a reverse entry: see is_tickle.
-func (c tracked) tickle() heldPacket {
-	const admitted, ack = 0x4d000000, 0x10 // ADMIT and TCP_ACK
-	p := heldPacket{Flow: c.opposite(c.key), Origin: admitted | c.Ifindex}
-	copy(p.TCP[0:], p.Flow.Sport[:])
-	copy(p.TCP[2:], p.Flow.Dport[:])
-	copy(p.TCP[12:], []byte{5 << 4, ack, 0xff, 0xff})
-	return p
 }

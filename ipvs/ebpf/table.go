@@ -37,6 +37,8 @@ type table struct {
 	strayCounters []backendKey
 	straySlots    []slotKey
 	node          node
+	// departures counts the backends and the addresses of containers that were removed.
+	departures int
 }
 
 // read reads the maps. The arguments netns and flags are the desired content of struct node.

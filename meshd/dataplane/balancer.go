@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/ipvs/lvs"
 	"github.com/meshd/meshd/ipvs/nat"
+	"github.com/meshd/meshd/meshd/dataplane/containers"
 	"github.com/meshd/meshd/overlay"
 )
 
@@ -82,7 +83,7 @@ func OpenBalancer(cfg BalancerConfig, o *overlay.Overlay, path Datapath) (*Balan
 		})
 	}
 	if e, ok := b.edgeBalancer.(*ebpf.Balancer); ok && err == nil {
-		e.CheckSockets(socketsOf(o))
+		e.CheckContainers(containers.Of(o))
 	}
 	b.layers.Node = b.edgeBalancer
 	return b, err

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/netip"
 
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
@@ -14,10 +13,8 @@ import (
 	"github.com/meshd/meshd/ipvs/nat"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/multicast"
 	"github.com/meshd/meshd/overlay/nft/policyfilter"
-	"github.com/meshd/meshd/overlay/sockdiag"
 )
 
 // Datapath describes how this node carries packets.
@@ -167,18 +164,4 @@ func ConnectionTables(b *Balancer, p *Policy) (map[string]conntable.Status, erro
 		tables["policy"] = filtered
 	}
 	return tables, err
-}
-
-// socketsOf returns the function with which the tables of connections read the sockets of containers.
-func socketsOf(o *overlay.Overlay) conntable.ListSockets {
-	return func(vni uint32, container netip.Addr, visit func(local, remote netip.AddrPort)) bool {
-		ns, _ := o.Namespace(vni, container) // after an error, they are unknown
-		if ns == nil {
-			return false
-		}
-		defer ns.Close()
-		return link.InContainer(ns, func() error {
-			return sockdiag.EachConnection(container, func(_ *sockdiag.Conn, s sockdiag.Socket) { visit(s.Local, s.Remote) })
-		}) == nil
-	}
 }

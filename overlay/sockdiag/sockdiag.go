@@ -97,6 +97,11 @@ func (c *Conn) Sockets() ([]Socket, error) {
 	return append(tcp, udp...), firstOf(tcpErr, udpErr)
 }
 
+// Connections returns all TCP sockets that have a peer, also those in TIME-WAIT.
+func (c *Conn) Connections() ([]Socket, error) {
+	return c.list(unix.IPPROTO_TCP, allStates&^(1<<stateListen))
+}
+
 // Receivers returns the listening sockets of TCP, and all of UDP.
 func (c *Conn) Receivers() ([]Socket, error) {
 	tcp, tcpErr := c.list(unix.IPPROTO_TCP, 1<<stateListen)

@@ -6,6 +6,12 @@
 #include "uses.h"
 #include "../../../overlay/datapath/bpf/stage/table.h"
 
+/* from_a_node reports whether the client of a REVERSE entry is a process of this node, or of the node where the connection entered. */
+static __always_inline int from_a_node(const struct flow *f)
+{
+	return f->flags & FLOW_FROM_LO || same_addr(&f->dst, &f->entry);
+}
+
 /*
  * client_of returns the client of a REVERSE entry. A whole IPv6 /64 network counts as one client, since one machine may use all
  * its addresses. In the backend's own /64 network are containers, which cannot.
@@ -17,6 +23,8 @@ __noinline __u32 client_of(struct flow_key *k, struct flow *f)
 
 	if (!s || !k || !f)
 		return 0;
+	if (from_a_node(f))
+		return MANY_CLIENTS;
 	if (from_outside(f->flags))
 		s->holder = (struct client_key){ .vni = k->vni, .addr = f->dst };
 	else

@@ -122,7 +122,7 @@ __noinline int advance(struct flow *f, __u32 from)
 		f->flags |= FLOW_ASSURED;
 	else if (note_handshake(f, from) || note_segment(f, from))
 		return -1;
-	if (from == CLIENT || !is_bare_ack(&s->p)) /* it may answer a tickle */
+	if (from == CLIENT || !is_bare_ack(&s->p)) /* it may answer a probe */
 		f->seen = s->now;
 	opened += is_open(&s->other, f);
 	if (opened)
@@ -135,10 +135,13 @@ __noinline int advance(struct flow *f, __u32 from)
 /* place moves the TCP connection s->other to the part of the table that its state calls for. */
 static __always_inline void place(struct scratch *s, struct flow *f)
 {
-	if (has_ended(f))
+	if (has_ended(f)) {
 		retire(&s->other, f);
-	else if (f->flags & FLOW_ASSURED && PART_OF(f->tracking.account) != ESTABLISHED)
+		return;
+	}
+	if (f->flags & FLOW_ASSURED && PART_OF(f->tracking.account) != ESTABLISHED)
 		change_account(f, ACCOUNT(ESTABLISHED, client_of(&s->other, f)));
+	note_stale(f);
 }
 
 /* touched notes s->p in the connection whose entry is s->key, f. Verified by itself, see choose. */
@@ -147,7 +150,7 @@ __noinline int touched(struct flow *f, __u32 from)
 	struct scratch *s = get_scratch();
 	struct flow *back = f;
 
-	if (!s || !f || is_tickle(&s->p))
+	if (!s || !f || is_probe(&s->p))
 		return 0;
 	s->other = s->key;
 	if (s->key.direction == FORWARD) {

@@ -46,6 +46,16 @@ struct {
 	PINNED;
 } loads SEC(".maps");
 
+/* Since when the backends of connections are missing, in seconds since boot. Only user space uses it, and it outlasts a restart here. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 16384);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, struct backend_key);
+	__type(value, __u32);
+	PINNED;
+} missing SEC(".maps");
+
 /* The next turn of each service, for ROUND_ROBIN. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);

@@ -228,10 +228,12 @@ static __always_inline void asked_on(struct scratch *s, struct flow *f)
 	failed(s, &who, NO_ANSWER, &s->key.src, f->dport, IPPROTO_TCP);
 }
 
-/* reset_by handles a reset by the backend. It is a failure unless the connection was closing, or network policy forbids it. */
+/* reset_by handles a reset by the backend. It is no failure if the connection was closing or stale, or network policy forbids it. */
 static __always_inline void reset_by(struct scratch *s, const struct backend_key *who, const struct flow *f, struct counters *c)
 {
 	if (f->flags & FLOW_CLOSING || s->p.window == PROHIBITED_WINDOW)
+		return;
+	if (f->flags & FLOW_ASSURED && answers_probe(&s->p))
 		return;
 	if (!(f->flags & FLOW_ACCEPTED)) {
 		if (c)

@@ -18,7 +18,7 @@ func (f *Filter) Connections() ([]policy.Connection, error) {
 	now := conntable.Now()
 	err := f.kernel.flows.Each(func(k flowKey, v flow) {
 		// The programs ignore an expired flow, but a TCP connection passes until it is swept.
-		if v.Flags&flowEnded == 0 && (k.Protocol == unix.IPPROTO_TCP || !expired(k, v, now, false)) {
+		if v.Flags&flowEnded == 0 && (k.Protocol == unix.IPPROTO_TCP || !expired(k, v, now)) {
 			connections = append(connections, k.connection(v.Flags&flowInbound != 0))
 		}
 	})
@@ -34,11 +34,11 @@ func (f *Filter) Track(connections []policy.Connection) error {
 		return err
 	}
 	now := conntable.Now()
-	f.schedule = conntable.Schedule{} // the next sweep counts the changes
+	f.miscounted = true
 	for _, c := range connections {
 		k := keyOf(c)
 		old, exists, err := f.kernel.flows.Get(k)
-		if err == nil && (!exists || old.Flags&flowEnded != 0 || expired(k, old, now, false)) {
+		if err == nil && (!exists || old.Flags&flowEnded != 0 || expired(k, old, now)) {
 			err = f.kernel.flows.Put(k, flow{Flags: flowAssured | flag(c.Inbound, flowInbound), Seen: now})
 		}
 		if err != nil {
@@ -55,7 +55,7 @@ func (f *Filter) End(connections []policy.Connection) error {
 		return nil
 	}
 	now := conntable.Now()
-	f.schedule = conntable.Schedule{} // the next sweep counts the changes
+	f.miscounted = true
 	for _, c := range connections {
 		var err error
 		if c.Protocol == policy.TCP {

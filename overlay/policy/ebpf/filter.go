@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/cilium/ebpf"
@@ -26,8 +27,8 @@ type Pipeline interface {
 
 // Filter implements policy.Filter. Set also removes expired connections, so it should be called about every ten seconds.
 type Filter struct {
-	// Sockets is optional. Set it before the first call of a method.
-	Sockets conntable.ListSockets
+	// Containers is optional. Set it before the first call of a method.
+	Containers conntable.Containers
 
 	pipeline Pipeline
 	spec     func() (*ebpf.CollectionSpec, error)
@@ -38,6 +39,11 @@ type Filter struct {
 	// nextRead is the earliest time for reading all rules again.
 	nextRead time.Time
 	limit    conntable.Limit
+	log      *slog.Logger
+	// Since the last sweep, the rules or their addresses have changed, and this process has changed connections.
+	changed, miscounted bool
+
+	sweeping sync.Mutex // is held during a sweep, and guards the schedule
 	schedule conntable.Schedule
 }
 
@@ -46,7 +52,7 @@ const readPause = 100
 
 // New returns a filter with room for so many connections, or with the default for zero. It loads nothing until there is a policy.
 func New(p Pipeline, limit conntable.Limit, log *slog.Logger) *Filter {
-	f := &Filter{pipeline: p, spec: loadPolicy}
+	f := &Filter{pipeline: p, spec: loadPolicy, log: log}
 	pins := []string{filepath.Join(f.dir(), policyMapFlows), filepath.Join(f.dir(), formerFlows)}
 	f.limit = limit.Holding(pins, 1, log.With("table", "policy"))
 	return f
@@ -54,6 +60,8 @@ func New(p Pipeline, limit conntable.Limit, log *slog.Logger) *Filter {
 
 // Close releases the programs and maps. The pipeline goes on using them.
 func (f *Filter) Close() error {
+	f.sweeping.Lock()
+	defer f.sweeping.Unlock()
 	if f.kernel != nil {
 		f.kernel.objects.Close()
 	}
@@ -92,7 +100,9 @@ func (f *Filter) Set(s policy.State, grants []policy.Grant) error {
 	if f.kernel.generation == 0 && err != nil {
 		return err // programs without a state would drop all packets
 	}
-	return errors.Join(err, f.install(), f.sweepIfDue())
+	err = errors.Join(err, f.install())
+	f.startSweepIfDue()
+	return err
 }
 
 // write looks for changes by others only if the content is the same as before, so that a new rule does not wait for that.
@@ -107,6 +117,7 @@ func (f *Filter) write(c content) error {
 	if k.active().has(c) {
 		return nil
 	}
+	f.changed = true
 	return k.set(c)
 }
 

@@ -65,7 +65,7 @@ func load(spec *ebpf.CollectionSpec, limit conntable.Limit, stagesPath, dir stri
 			newBank(m[policyMapOwners1], m[policyMapRanges1], m[policyMapRules1], m[policyMapGrants1]),
 		},
 		flows:  datapath.NewTable[flowKey, flow]("policy connections", m[policyMapFlows]),
-		table:  conntable.Table{Limit: limit, Occupancy: m[policyMapOccupancy], Admission: m[policyMapAdmission]},
+		table:  conntable.Table{Limit: limit, Occupancy: m[policyMapOccupancy], Admission: m[policyMapAdmission], StaleAt: m[policyMapStaleAt]},
 		events: datapath.NewTable[event, uint64]("policy events", m[policyMapEvents]),
 		tally:  datapath.NewTable[uint32, tally]("policy tally", m[policyMapTally]),
 	}, nil

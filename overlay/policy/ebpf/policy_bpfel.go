@@ -37,6 +37,7 @@ const (
 	policyMapRules0              = "rules0"
 	policyMapRules1              = "rules1"
 	policyMapScratch             = "scratch"
+	policyMapStaleAt             = "stale_at"
 	policyMapTally               = "tally"
 	policyProgPolicyIn           = "policy_in"
 	policyProgPolicyOut          = "policy_out"
@@ -118,6 +119,7 @@ type policyMapSpecs struct {
 	Rules0         *ebpf.MapSpec `ebpf:"rules0"`
 	Rules1         *ebpf.MapSpec `ebpf:"rules1"`
 	Scratch        *ebpf.MapSpec `ebpf:"scratch"`
+	StaleAt        *ebpf.MapSpec `ebpf:"stale_at"`
 	Tally          *ebpf.MapSpec `ebpf:"tally"`
 }
 
@@ -173,6 +175,7 @@ type policyMaps struct {
 	Rules0         *ebpf.Map `ebpf:"rules0"`
 	Rules1         *ebpf.Map `ebpf:"rules1"`
 	Scratch        *ebpf.Map `ebpf:"scratch"`
+	StaleAt        *ebpf.Map `ebpf:"stale_at"`
 	Tally          *ebpf.Map `ebpf:"tally"`
 }
 
@@ -199,6 +202,7 @@ func (m *policyMaps) Close() error {
 		m.Rules0,
 		m.Rules1,
 		m.Scratch,
+		m.StaleAt,
 		m.Tally,
 	)
 }

@@ -125,7 +125,7 @@ func (r *rig) connect(p packet) {
 
 func (r *rig) wantTracked(n int) {
 	r.t.Helper()
-	r.must(r.kernel.sweep(r.Sockets))
+	r.must(r.Sweep())
 	connections, err := r.Connections()
 	r.must(err)
 	if len(connections) != n {

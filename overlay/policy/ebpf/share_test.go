@@ -1,13 +1,11 @@
 package ebpf
 
 import (
-	"net/netip"
 	"slices"
 	"testing"
 
 	"github.com/cilium/ebpf"
 
-	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -64,23 +62,4 @@ func TestScannersLeaveRoomForEvents(t *testing.T) {
 	if events, lost, err := r.Events(); len(events) != 1 || lost != 0 {
 		t.Errorf("want one new event, got %d and %d lost ones, %v", len(events), lost, err)
 	}
-}
-
-func TestDroppedSocketsFreeTheirRoom(t *testing.T) {
-	r := newRig(t)
-	r.limit = 64
-	r.allow("none", "outside")
-	alive := v4.out(ingress, policy.TCP, stranger, 443).fromPort(0)
-	r.Sockets = func(_ uint32, _ netip.Addr, visit func(local, remote netip.AddrPort)) bool {
-		visit(alive.Source, alive.Destination)
-		return true
-	}
-	for i := range 40 {
-		p := alive.fromPort(i)
-		r.connect(p)
-		r.want(passed, "half-close", p.tcp(fin|ack, 1, 1), p.back().tcp(ack, 1, 2))
-	}
-	r.age(conntable.GivenUpTime + 1)
-	r.wantTracked(1)
-	r.want(passed, "response", alive.back().tcp(ack, 1, 2))
 }

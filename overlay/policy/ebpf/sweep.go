@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
-	"time"
 
 	"github.com/cilium/ebpf"
 	"golang.org/x/sys/unix"
@@ -12,31 +11,65 @@ import (
 	"github.com/meshd/meshd/internal/conntable"
 )
 
-// sweepIfDue sweeps the table of connections from time to time.
-func (f *Filter) sweepIfDue() error {
-	if !f.schedule.Due(f.kernel.table) {
+// startSweepIfDue sweeps the table of connections from time to time. That runs beside Set, for which DNS responses may wait.
+func (f *Filter) startSweepIfDue() {
+	if !f.sweeping.TryLock() {
+		return
+	}
+	if f.changed {
+		f.schedule.Watch()
+	}
+	if !f.miscounted && !f.schedule.Due(f.kernel.table) {
+		f.changed = false
+		f.sweeping.Unlock()
+		return
+	}
+	f.changed, f.miscounted = false, false
+	go func(k *kernel) {
+		defer f.sweeping.Unlock()
+		if err := f.sweepLocked(k); err != nil {
+			f.log.Warn("cannot remove expired connections", "table", "policy", "error", err)
+		}
+	}(f.kernel)
+}
+
+// Sweep removes the connections that have expired, and has those reset that no longer exist. Set does so from time to time.
+func (f *Filter) Sweep() error {
+	f.sweeping.Lock()
+	defer f.sweeping.Unlock()
+	if f.kernel == nil {
 		return nil
 	}
-	began := time.Now()
-	err := f.kernel.sweep(f.Sockets)
-	f.schedule = conntable.Swept(began)
+	return f.sweepLocked(f.kernel)
+}
+
+func (f *Filter) sweepLocked(k *kernel) (err error) {
+	f.schedule = conntable.Sweep(func() (watching bool) {
+		watching, err = k.sweep(f.Containers)
+		return watching
+	})
 	return err
 }
 
-// sweep removes the connections that have expired, and corrects the counts.
-func (k *kernel) sweep(list conntable.ListSockets) error {
-	now, stale, sockets := conntable.Now(), map[flowKey]flow{}, k.table.Sockets(list)
-	scan := func(found *conntable.Counts, crowded bool) error {
+// sweep also corrects the counts. It reports whether it has left connections that may go stale.
+func (k *kernel) sweep(containers conntable.Containers) (watching bool, err error) {
+	now, dead, proof := conntable.Now(), map[flowKey]flow{}, conntable.NewProof(containers, k.table.UnderPressure())
+	scan := func(found *conntable.Counts) error {
 		return k.flows.Each(func(key flowKey, v flow) {
 			found.Add(v.Tracking)
-			c := key.connection(false)
-			if expired(key, v, now, crowded) || sockets.Dropped(v.Tracking, int32(now-v.Seen), c.VNI, c.Source, c.Destination) {
-				stale[key] = v
+			c, idle := key.connection(false), int32(now-v.Seen)
+			socket := conntable.Socket{VNI: c.VNI, Local: c.Source, Remote: c.Destination, Accepted: v.Flags&flowInbound != 0}
+			switch {
+			case expired(key, v, now) || proof.Ended(socket, idle):
+				dead[key] = v
+			case key.Protocol == unix.IPPROTO_TCP:
+				watching = watching || v.Tracking.MayGoStale()
+				proof.Check(socket, v.Tracking, idle)
 			}
 		})
 	}
-	return k.table.Recount(scan, func(removed *conntable.Counts) error {
-		for key, v := range stale {
+	err = k.table.Recount(scan, func(removed *conntable.Counts) error {
+		for key, v := range dead {
 			ok, err := conntable.Remove(k.objects.Maps[policyMapFlows], key, v)
 			if err != nil {
 				return err
@@ -47,14 +80,15 @@ func (k *kernel) sweep(list conntable.ListSockets) error {
 		}
 		return nil
 	})
+	return watching, errors.Join(err, proof.Probe())
 }
 
-func expired(k flowKey, v flow, now uint32, crowded bool) bool {
+func expired(k flowKey, v flow, now uint32) bool {
 	idle := int32(now - v.Seen)
 	if k.Protocol != unix.IPPROTO_TCP || v.Flags&flowAssured == 0 {
 		return idle > conntable.IdleTime
 	}
-	return v.Tracking.Expired(idle, crowded)
+	return v.Tracking.Expired(idle)
 }
 
 // Table returns how full the table of connections is, or zero if there is no policy. Any goroutine may call it.

@@ -38,8 +38,12 @@ volatile const __u32 queue_size = 32768;
 #define QUEUE_LENGTH (queue_size - queue_size / QUEUE_TRIES)
 #define PUSH_TRIES 8 /* other processors may take the room that an eviction makes */
 
-/* An account is a part and the hash of a client. The client zero stands for entries that user space has made. */
+/*
+ * An account is a part and the hash of a client. MANY_CLIENTS stands for the processes of nodes, since the HTTP proxy calls for all its
+ * visitors. It has no share that it could exceed, and no part in the reserve. Entries that user space has made count there too.
+ */
 #define CLIENTS 8192
+#define MANY_CLIENTS 0
 #define ACCOUNT(part, client) ((part) * CLIENTS + (client))
 #define PART_OF(account) ((account) / CLIENTS % PARTS)
 
@@ -81,6 +85,15 @@ struct {
 	__type(value, __u32);
 	PINNED;
 } no_memory SEC(".maps");
+
+/* When a packet last showed that a connection may go stale, in seconds since boot. Without that, user space need not read the table. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, __u32);
+	PINNED;
+} stale_at SEC(".maps");
 
 struct {
 	__uint(type, BPF_MAP_TYPE_QUEUE);
@@ -150,12 +163,13 @@ static __always_inline void count_refusal(void)
 /* has_room reports whether a client may establish another connection. If not, it counts a refusal. */
 __noinline int has_room(__u32 client, __u32 outside)
 {
-	__s32 limit = outside ? connections - reserved_connections : connections;
+	__s32 limit = outside || client == MANY_CLIENTS ? connections - reserved_connections : connections;
 	struct occupancy *o = only_entry(&occupancy);
 
 	if (!o)
 		return 0;
-	if (occupied(o) < limit && (o->parts[ESTABLISHED] < (__s32)CROWDED || *count_of(o, client) <= (__s32)LARGE_SHARE))
+	if (occupied(o) < limit &&
+	    (o->parts[ESTABLISHED] < (__s32)CROWDED || client == MANY_CLIENTS || *count_of(o, client) <= (__s32)LARGE_SHARE))
 		return 1;
 	count_refusal();
 	return 0;
@@ -280,6 +294,18 @@ static __always_inline void change_account(struct flow *f, __u32 account)
 	f->tracking.account = account;
 	count_connection(was, -1);
 	count_connection(account, 1);
+}
+
+/* note_stale tells user space about an established connection that may go stale. To spare the shared cache line, it writes only changes. */
+static __always_inline void note_stale(const struct flow *f)
+{
+	__u32 *at = may_go_stale(&f->tracking) ? only_entry(&stale_at) : NULL, t;
+
+	if (!at)
+		return;
+	t = now();
+	if (*at != t)
+		*at = t;
 }
 
 /* retire moves a closed connection into the queue. */

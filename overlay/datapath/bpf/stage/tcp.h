@@ -21,11 +21,11 @@ enum end {
 /* Only the FAR end has the following ones. */
 #define SENT_LIKELY_RESET 8    /* the reset counts unless the NEAR end goes on */
 #define SENT_DOUBTFUL_RESET 16 /* the reset does not count, although the NEAR end may have accepted it */
-#define SENT_NOTHING 32        /* the NEAR end waits for an acknowledgement, and sends no packet when it gives up */
+#define SENT_NOTHING 32        /* the NEAR end may wait for an acknowledgement, and sends no packet when it gives up */
 
 /* A reset this close to the expected sequence number is accepted, or answered by a challenge ACK (RFC 5961 3.2). */
 #define RESET_WINDOW 65536
-/* After this time without a packet, no earlier acknowledgement is still on its way. */
+/* After this time without a packet, a bare ACK is no delayed one. It probes a closed window or a silent peer. */
 #define SETTLED_SECONDS 5
 
 static __always_inline int is_reset(const struct tracking *t)
@@ -42,6 +42,12 @@ static __always_inline int is_closed(const struct tracking *t)
 static __always_inline int is_closing(const struct tracking *t)
 {
 	return (t->sent[FAR] | t->sent[NEAR]) & ~SENT_NOTHING;
+}
+
+/* may_go_stale reports whether an end may drop its socket without another packet: it waits for a FIN or an acknowledgement. */
+static __always_inline int may_go_stale(const struct tracking *t)
+{
+	return t->sent[FAR] | t->sent[NEAR];
 }
 
 static __always_inline void reopen(struct tracking *t)
@@ -71,10 +77,16 @@ static __always_inline int completes(const struct tracking *t, const struct pack
 	return !is_bare_ack(p) || (accepted && bpf_ntohl(p->ack) != t->expected);
 }
 
-/* is_tickle reports whether the packet only asks if a connection still exists. It is no sign of life. */
-static __always_inline int is_tickle(const struct packet *p)
+/* is_probe reports whether the packet only asks if a connection still exists. It is no sign of life. */
+static __always_inline int is_probe(const struct packet *p)
 {
 	return !p->seq && !p->ack && is_bare_ack(p);
+}
+
+/* answers_probe reports whether a reset is the response to such a packet. */
+static __always_inline int answers_probe(const struct packet *p)
+{
+	return !p->seq && !(p->tcp_flags & TCP_ACK);
 }
 
 static __always_inline __u32 end_of_data(const struct packet *p)
@@ -108,7 +120,7 @@ static __always_inline void note_near(struct tracking *t, const struct packet *p
 	/* Data right after a reset has only crossed it. */
 	if (t->sent[FAR] & SENT_LIKELY_RESET && (is_bare_ack(p) || idle > 0))
 		t->sent[FAR] = (t->sent[FAR] & ~SENT_LIKELY_RESET) | SENT_DOUBTFUL_RESET;
-	if (idle >= SETTLED_SECONDS && !is_bare_ack(p))
+	if (idle >= (is_bare_ack(p) ? SETTLED_SECONDS : 1))
 		t->sent[FAR] |= SENT_NOTHING;
 	note_expected(t, p);
 	note_fin(t, p, NEAR);

@@ -62,11 +62,11 @@ static __always_inline struct scratch *get_scratch(void)
 
 #include "../../../datapath/bpf/stage/table.h"
 
-/* hash_of_client counts an IPv6 /64 network outside as one client, and the node, which calls for all visitors, as one for each container. */
+/* hash_of_client counts an IPv6 /64 network outside as one client. */
 static __always_inline __u32 hash_of_client(const struct flow_key *k, __u32 flags, __u32 salt)
 {
-	if (!(flags & FLOW_INBOUND) || flags & FLOW_OF_NODE)
-		return hash_of(salt ^ (flags & FLOW_OF_NODE), &k->src);
+	if (!(flags & FLOW_INBOUND))
+		return hash_of(salt, &k->src);
 	if (flags & FLOW_OUTSIDE && !is_v4(&k->dst))
 		return mixed(mixed(salt, k->dst.w[0]), k->dst.w[1]);
 	return hash_of(~salt, &k->dst);
@@ -74,7 +74,7 @@ static __always_inline __u32 hash_of_client(const struct flow_key *k, __u32 flag
 
 static __always_inline __u32 client_of(const struct flow_key *k, const struct flow *f)
 {
-	return client_with(hash_of_client(k, f->flags, client_salt()));
+	return f->flags & FLOW_OF_NODE ? MANY_CLIENTS : client_with(hash_of_client(k, f->flags, client_salt()));
 }
 
 __noinline int evict(struct flow_key *k)
@@ -176,7 +176,7 @@ static __always_inline int touch(const struct scratch *s, struct flow *f)
 	__u32 t = now();
 	__s32 idle = t - f->seen;
 
-	if (is_tickle(&s->p))
+	if (is_probe(&s->p))
 		return 0;
 	if (idle && (s->inbound || !is_bare_ack(&s->p)))
 		f->seen = t;
@@ -191,6 +191,7 @@ static __always_inline int touch(const struct scratch *s, struct flow *f)
 		note_far(&f->tracking, &s->p, s->key.vni == INGRESS(state) && (f->flags & (FLOW_ASSURED | FLOW_OF_NODE)) == FLOW_ASSURED);
 	else
 		note_near(&f->tracking, &s->p, idle);
+	note_stale(f);
 	if (is_closed(&f->tracking) || PART_OF(f->tracking.account) != ESTABLISHED)
 		place(f);
 	return 0;

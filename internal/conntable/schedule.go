@@ -1,0 +1,65 @@
+package conntable
+
+import "time"
+
+const (
+	// Between two sweeps is a pause that is so many times as long as a sweep, within these bounds. The upper one holds however busy the
+	// processors are, so that an entry outlasts its socket by less than three minutes.
+	pauseFactor, shortestPause, longestPause = 200, 20 * time.Second, time.Minute
+	// These replace the first two under pressure.
+	pressedFactor, shortestPressedPause = 20, 2 * time.Second
+	// quietPause applies while nothing can expire.
+	quietPause = 10 * time.Minute
+)
+
+// Schedule decides when a table is swept, so that this takes a small part of a processor. The zero value is due.
+type Schedule struct {
+	began time.Time
+	// second is that time on the programs' clock.
+	second uint32
+	took   time.Duration
+	// watching says that connections may expire or go stale without another packet.
+	watching bool
+}
+
+// Sweep calls sweep, and returns the schedule after it. sweep reports whether it has left connections that may go stale.
+func Sweep(sweep func() (watching bool)) Schedule {
+	s := Schedule{began: time.Now(), second: Now()}
+	s.watching = sweep()
+	s.took = time.Since(s.began)
+	return s
+}
+
+// Watch ends a quiet time, because containers or backends may have ended.
+func (s *Schedule) Watch() { s.watching = true }
+
+// Due reports whether the table should be swept now.
+func (s Schedule) Due(t Table) bool {
+	var staleAt uint32
+	c, err := t.Counts()
+	if err == nil {
+		err = t.StaleAt.Lookup(uint32(0), &staleAt)
+	}
+	onlyEstablished := c.Parts == [parts]int32{Established: c.Parts[Established]}
+	quiet := err == nil && onlyEstablished && (c.Occupied() == 0 || !s.watching && staleAt < s.second)
+	return time.Since(s.began) >= s.pause(quiet, t.isUnderPressure(c))
+}
+
+func (s Schedule) pause(quiet, pressed bool) time.Duration {
+	switch {
+	case quiet:
+		return quietPause
+	case pressed:
+		return min(max(pressedFactor*s.took, shortestPressedPause), longestPause)
+	}
+	return min(max(pauseFactor*s.took, shortestPause), longestPause)
+}
+
+// PollInterval returns how often Due should be called, so that a sweep comes before a table is full.
+func (t Table) PollInterval() time.Duration {
+	c, err := t.Counts()
+	if err == nil && c.Occupied() == 0 {
+		return shortestPause
+	}
+	return shortestPressedPause
+}

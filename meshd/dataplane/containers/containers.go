@@ -1,0 +1,90 @@
+// Package containers tells the tables of connections which sockets the containers of this node have. It implements conntable.Containers.
+//
+// This package is internal to meshd. Other modules should not import it.
+package containers
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/sockdiag"
+)
+
+// Containers are those that are attached to an overlay.
+type Containers struct{ overlay *overlay.Overlay }
+
+// Of returns the containers of an overlay.
+func Of(o *overlay.Overlay) Containers { return Containers{o} }
+
+// Ended reports whether no container of this node has the address, or routes for it.
+func (c Containers) Ended(vni uint32, container netip.Addr) bool {
+	return c.overlay.Ended(vni, container)
+}
+
+var errUnknown = errors.New("the container may have connections without sockets")
+
+// Sockets visits the TCP connections of a container. It reports whether those are all that the container has.
+func (c Containers) Sockets(vni uint32, container netip.Addr, visit func(local, remote netip.AddrPort)) (complete bool) {
+	entered, err := c.inside(vni, container, func() error {
+		if !endsConnections(container) {
+			return errUnknown
+		}
+		diag, err := sockdiag.Open()
+		if err != nil {
+			return err
+		}
+		defer diag.Close()
+		sockets, err := diag.Connections()
+		for _, s := range sockets {
+			visit(s.Local, s.Remote)
+		}
+		return err
+	})
+	return entered && err == nil
+}
+
+// Probe makes a container reset those of the connections that it does not have. Each has the local end first.
+func (c Containers) Probe(vni uint32, container netip.Addr, connections [][2]netip.AddrPort) error {
+	_, err := c.inside(vni, container, func() (first error) {
+		for _, ends := range connections {
+			first = cmp.Or(first, sockdiag.Tickle(ends[1], ends[0]))
+		}
+		return first
+	})
+	return err
+}
+
+// inside calls f in the network namespace of a container, unless that has ended or is on another node.
+func (c Containers) inside(vni uint32, container netip.Addr, f func() error) (entered bool, err error) {
+	ns, err := c.overlay.Namespace(vni, container)
+	if ns == nil {
+		return false, err
+	}
+	defer ns.Close()
+	return true, link.InContainer(ns, f)
+}
+
+// endsConnections reports whether all connections of an address end at sockets of the calling thread's network namespace.
+//
+// That holds if the namespace has the address, and no interfaces but those of the engine. gVisor takes the addresses for its own stack.
+// Kata, a VPN and an engine in the container pass packets on through a further interface.
+func endsConnections(container netip.Addr) bool {
+	interfaces, err := net.Interfaces()
+	isForeign := func(i net.Interface) bool {
+		return i.Flags&net.FlagUp != 0 && i.Flags&net.FlagLoopback == 0 && !strings.HasPrefix(i.Name, "eth")
+	}
+	if err != nil || slices.ContainsFunc(interfaces, isForeign) {
+		return false
+	}
+	addrs, _ := net.InterfaceAddrs() // after an error, there are none
+	return slices.ContainsFunc(addrs, func(a net.Addr) bool {
+		prefix, err := netip.ParsePrefix(a.String())
+		return err == nil && prefix.Addr() == container
+	})
+}
