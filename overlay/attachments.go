@@ -96,8 +96,8 @@ func (o *Overlay) Attachments() []Attachment {
 	return out
 }
 
-// absentFor is how long the result holds that a container has no interface, and presentFor how long Ended believes the opposite.
-const absentFor, presentFor = 50 * time.Millisecond, 500 * time.Millisecond
+// absentFor is how long Namespace and Ended cache the result that a container has no interface.
+const absentFor = 50 * time.Millisecond
 
 // Namespace opens the network namespace of the container with an address on a network. It returns nil if
 // the interface is not in a container yet, or the container has ended. There may be thousands of such containers, and
@@ -129,10 +129,12 @@ func (o *Overlay) Ended(vni uint32, addr netip.Addr) bool {
 		return false
 	}
 	is := func(p port) bool { return p.VNI == vni && p.hasAddr(addr) }
-	if time.Since(o.listedAt) < presentFor && slices.ContainsFunc(o.listed, is) {
-		return false
+	for _, p := range o.ports.attached { // these include interfaces that are about to be restored
+		if is(p) {
+			return false
+		}
 	}
-	if time.Since(o.listedAt) >= absentFor {
+	if time.Since(o.listedAt) >= absentFor || slices.ContainsFunc(o.listed, is) {
 		ports, err := o.kernel.ports()
 		if err != nil {
 			return false

@@ -35,14 +35,19 @@ func (s *Schedule) Watch() { s.watching = true }
 
 // Due reports whether the table should be swept now.
 func (s Schedule) Due(t Table) bool {
+	since := time.Since(s.began)
+	return since >= shortestPressedPause && since >= s.pause(!s.Watches(t), t.UnderPressure())
+}
+
+// Watches reports whether connections of the table may expire or go stale.
+func (s Schedule) Watches(t Table) bool {
 	var staleAt uint32
 	c, err := t.Counts()
-	if err == nil {
-		err = t.StaleAt.Lookup(uint32(0), &staleAt)
+	if err != nil || t.StaleAt.Lookup(uint32(0), &staleAt) != nil {
+		return true
 	}
 	onlyEstablished := c.Parts == [parts]int32{Established: c.Parts[Established]}
-	quiet := err == nil && onlyEstablished && (c.Occupied() == 0 || !s.watching && staleAt < s.second)
-	return time.Since(s.began) >= s.pause(quiet, t.isUnderPressure(c))
+	return !onlyEstablished || c.Occupied() > 0 && (s.watching || staleAt >= s.second)
 }
 
 func (s Schedule) pause(quiet, pressed bool) time.Duration {

@@ -61,10 +61,8 @@ func (t Table) Counts() (*Counts, error) {
 // UnderPressure reports whether the table is half full. Dead entries then leave at once, so that they never cause a refusal.
 func (t Table) UnderPressure() bool {
 	c, err := t.Counts()
-	return err == nil && t.isUnderPressure(c)
+	return err == nil && c.Occupied() >= int(t.Limit/2)
 }
-
-func (t Table) isUnderPressure(c *Counts) bool { return c.Occupied() >= int(t.Limit/2) }
 
 // Status says how full a table is.
 type Status struct {

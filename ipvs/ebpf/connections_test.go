@@ -240,6 +240,18 @@ func TestTableOutlastsOnlyShortAbsencesOfBackends(t *testing.T) {
 	p.a.wantEmpty()
 }
 
+// Reading a million connections takes seconds, so a sweep waits until a packet shows that one may go stale.
+func TestQuietTableIsNotSwept(t *testing.T) {
+	p := newPair(t)
+	c := p.conn(toLocalTask, 1, 1)
+	p.a.want("a connection", c.open())
+	p.a.must(p.a.b.Sweep())
+	watches := func() bool { return p.a.b.schedule.Watches(p.a.b.connections()) }
+	p.a.want("no need for a sweep", !watches())
+	p.a.pass(10)
+	p.a.want("the need after a probe of the window", c.send(byServer, ack, "") && watches())
+}
+
 func TestMissingBackendTakesNoRoom(t *testing.T) {
 	p := newPair(t)
 	p.fill(toVIP, 1)

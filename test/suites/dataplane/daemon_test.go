@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -26,6 +27,7 @@ import (
 	"github.com/meshd/meshd/ipvs/lvs"
 	"github.com/meshd/meshd/ipvs/nat"
 	daemons "github.com/meshd/meshd/meshd/dataplane" // this package has the same name
+	"github.com/meshd/meshd/meshd/dataplane/containers"
 	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/multicast"
@@ -69,12 +71,15 @@ type request struct {
 	Overlay  *overlay.State
 	IPVS     *ipvs.State
 	Attach   *overlay.Attachment
+	Detach   string
 	Names    *dns.State
 	Filter   *filterCall
 	Handover *handoverCall
 	Hold     *holdCall
 	Stats    bool
 	Keys     bool
+	// Sweep makes the tables of connections remove what is dead.
+	Sweep bool
 	// Limited goes with IPVS; see lab.limited.
 	Limited bool
 }
@@ -170,10 +175,14 @@ func openBalancer(o *overlay.Overlay, driver overlay.Driver, dir string, admit b
 		b.Node = nat.New()
 		return b, nil
 	}
+	connections, _ := strconv.ParseUint(cmp.Or(os.Getenv("DATAPLANE_TEST_CONNECTIONS"), "8192"), 10, 32)
 	node, err := ebpf.New(ebpf.Config{
-		HooksPath: o.HooksPath(), PinDir: filepath.Join(dir, "bpf", "ipvs"), Connections: 8192, Logger: log,
+		HooksPath: o.HooksPath(), PinDir: filepath.Join(dir, "bpf", "ipvs"), Connections: uint32(connections), Logger: log,
 		Mode: ebpf.Mode(os.Getenv("DATAPLANE_TEST_MODE")), NoSockets: b.Leads, Admit: admit,
 	})
+	if err == nil {
+		node.CheckContainers(containers.Of(o))
+	}
 	b.Node = node
 	return b, err
 }
@@ -213,6 +222,8 @@ func handle(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, filter p
 	case q.Attach != nil:
 		r.Peer, err = o.Attach(*q.Attach)
 		return r, err
+	case q.Detach != "":
+		return r, o.Detach(q.Detach)
 	case q.Names != nil:
 		names.Set(*q.Names)
 		return r, nil
@@ -225,6 +236,8 @@ func handle(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, filter p
 	case q.Hold != nil:
 		r.Held, r.Woken = q.Hold.on(b.Node.(*ebpf.Balancer))
 		return r, nil
+	case q.Sweep:
+		return r, errors.Join(b.Node.(*ebpf.Balancer).Sweep(), sweepPolicy(filter))
 	case q.Keys:
 		r.Keys, _ = o.Keys()
 		return r, nil

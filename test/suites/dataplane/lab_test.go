@@ -94,6 +94,7 @@ type task struct {
 	mesh, six, user netip.Addr // six is its IPv6 address on the mesh network if the lab is dual
 	userSix         netip.Addr
 	draining        bool
+	attachments     []string // their IDs
 }
 
 func newLab(t *testing.T, env ...string) *lab {
@@ -203,6 +204,7 @@ func (l *lab) taskOn(n *node, user bool) *task {
 			continue
 		}
 		a.ID, a.TaskID = fmt.Sprintf("%s%02x%010d", dev, i, os.Getpid()), c.ns
+		c.attachments = append(c.attachments, a.ID)
 		peer := l.ask(n, request{Attach: &a}).Peer
 		l.sh("ip", "-n", n.ns, "link", "set", peer, "netns", c.ns)
 		l.sh("ip", "-n", c.ns, "link", "set", peer, "name", dev)

@@ -3,6 +3,7 @@ package dataplane
 import (
 	"log/slog"
 
+	"github.com/meshd/meshd/meshd/dataplane/containers"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/nft/policyfilter"
 	"github.com/meshd/meshd/overlay/policy"
@@ -17,8 +18,12 @@ func openFilter(o *overlay.Overlay, driver overlay.Driver) policy.Filter {
 	if driver == overlay.DriverBridge {
 		return policyfilter.New(policyResolver)
 	}
-	return ebpf.New(o, 0, slog.Default())
+	f := ebpf.New(o, 0, slog.Default())
+	f.Containers = containers.Of(o)
+	return f
 }
+
+func sweepPolicy(f policy.Filter) error { return f.(sharedFilter).Filter.(*ebpf.Filter).Sweep() }
 
 // filterCall is a call of a daemon's filter.
 type filterCall struct {
