@@ -110,6 +110,10 @@ step_policy() {
 	tests ./test/suites/dataplane -run '^TestPolicy$' -policy.seeds "$(size 2 30)"
 	e2e 'Policy|PolicyFaults' -e2e.policy-faults -e2e.policy-updates "$(size 3 50)"
 }
+# entries of connections live as long as their sockets, for 100 seeds and in two hours of abandoned connections
+step_connections() {
+	tests ./test/suites/dataplane -v -run '^Test(EntriesLiveAsLongAsSockets|TableAgainstConntrack)$' -soak.time="$(size 5m 2h)"
+}
 # floating addresses through moves, power cuts and partitions, with both drivers
 step_addresses() {
 	e2e Entry -e2e.entry-faults
