@@ -20,13 +20,15 @@ type Schedule struct {
 	took   time.Duration
 	// watching says that connections may expire or go stale without another packet.
 	watching bool
+	// left is the number of connections after the sweep.
+	left int
 }
 
 // Sweep calls sweep, and returns the schedule after it. sweep reports whether it has left connections that may go stale.
-func Sweep(sweep func() (watching bool)) Schedule {
+func (t Table) Sweep(sweep func() (watching bool)) Schedule {
 	s := Schedule{began: time.Now(), second: Now()}
 	s.watching = sweep()
-	s.took = time.Since(s.began)
+	s.took, s.left = time.Since(s.began), t.occupied()
 	return s
 }
 
@@ -36,7 +38,17 @@ func (s *Schedule) Watch() { s.watching = true }
 // Due reports whether the table should be swept now.
 func (s Schedule) Due(t Table) bool {
 	since := time.Since(s.began)
-	return since >= shortestPressedPause && since >= s.pause(!s.Watches(t), t.UnderPressure())
+	if since < max(shortestPressedPause, min(2*s.took, longestPause)) {
+		return false
+	}
+	watches := s.Watches(t)
+	return since >= s.pause(!watches, t.UnderPressure()) || watches && s.roomRunsOut(t)
+}
+
+// roomRunsOut reports whether new connections have taken a third of the room that the sweep has left for clients outside.
+func (s Schedule) roomRunsOut(t Table) bool {
+	room := int(t.Limit) - int(t.Limit.Reserve()) - s.left
+	return t.occupied()-s.left > max(room/3, 0)
 }
 
 // Watches reports whether connections of the table may expire or go stale.
@@ -62,8 +74,7 @@ func (s Schedule) pause(quiet, pressed bool) time.Duration {
 
 // PollInterval returns how often Due should be called, so that a sweep comes before a table is full.
 func (t Table) PollInterval() time.Duration {
-	c, err := t.Counts()
-	if err == nil && c.Occupied() == 0 {
+	if t.occupied() == 0 {
 		return shortestPause
 	}
 	return shortestPressedPause

@@ -59,9 +59,12 @@ func (t Table) Counts() (*Counts, error) {
 }
 
 // UnderPressure reports whether the table is half full. Dead entries then leave at once, so that they never cause a refusal.
-func (t Table) UnderPressure() bool {
-	c, err := t.Counts()
-	return err == nil && c.Occupied() >= int(t.Limit/2)
+func (t Table) UnderPressure() bool { return t.occupied() >= int(t.Limit/2) }
+
+// occupied returns zero after an error, which the next sweep reports.
+func (t Table) occupied() int {
+	c, _ := t.Counts()
+	return c.Occupied()
 }
 
 // Status says how full a table is.

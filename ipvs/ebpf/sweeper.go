@@ -37,7 +37,7 @@ func (b *Balancer) Sweep() error {
 		return nil
 	}
 	var err error
-	b.schedule = conntable.Sweep(func() bool {
+	b.schedule = s.table.Sweep(func() bool {
 		err = errors.Join(s.run(), b.probe(s.stale.kept))
 		return s.watching
 	})

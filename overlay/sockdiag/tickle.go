@@ -1,6 +1,7 @@
 package sockdiag
 
 import (
+	"cmp"
 	"encoding/binary"
 	"net/netip"
 	"os"
@@ -15,14 +16,43 @@ import (
 // It sends an ACK, which passes firewalls that do not track the connection, and a SYN-ACK, which Linux's NAT translates even outside of
 // the window. It fails only if it can send neither.
 func Tickle(from, to netip.AddrPort) error {
-	const ack, syn = 0x10, 0x02
-	if first, second := send(from, to, ack), send(from, to, syn|ack); first != nil {
+	fd, err := openRaw(to.Addr())
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	if first, second := send(fd, from, to, ack), send(fd, from, to, syn|ack); first != nil {
 		return second
 	}
 	return nil
 }
 
-func send(from, to netip.AddrPort, flags byte) error {
+// Probe sends only that ACK, to many sockets of a local address. Each connection has the local end first. For one that the kernel
+// does not have, it sends the other end a reset.
+func Probe(local netip.Addr, connections [][2]netip.AddrPort) error {
+	fd, err := openRaw(local)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	for _, ends := range connections {
+		err = cmp.Or(err, send(fd, ends[1], ends[0], ack))
+	}
+	return err
+}
+
+const ack, syn = 0x10, 0x02
+
+func openRaw(to netip.Addr) (fd int, err error) {
+	family := unix.AF_INET6
+	if to.Is4() {
+		family = unix.AF_INET
+	}
+	fd, err = unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
+	return fd, os.NewSyscallError("socket", err)
+}
+
+func send(fd int, from, to netip.AddrPort, flags byte) error {
 	const size, hops = 20, 64
 	addrs, segment := append(from.Addr().AsSlice(), to.Addr().AsSlice()...), make([]byte, size)
 	binary.BigEndian.PutUint16(segment, from.Port())
@@ -34,16 +64,11 @@ func send(from, to netip.AddrPort, flags byte) error {
 	}
 	binary.BigEndian.PutUint16(segment[16:], ^uint16(sum%0xffff))
 
-	family, target := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Addr: to.Addr().As16()})
+	target := unix.Sockaddr(&unix.SockaddrInet6{Addr: to.Addr().As16()})
 	header := []byte{0x60, 0, 0, 0, 0, size, unix.IPPROTO_TCP, hops}
 	if to.Addr().Is4() { // the kernel fills in the length and the checksum
-		family, target = unix.AF_INET, &unix.SockaddrInet4{Addr: to.Addr().As4()}
+		target = &unix.SockaddrInet4{Addr: to.Addr().As4()}
 		header = []byte{0x45, 0, 0, 0, 0, 0, 0, 0, hops, unix.IPPROTO_TCP, 0, 0}
 	}
-	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
-	if err != nil {
-		return os.NewSyscallError("socket", err)
-	}
-	defer unix.Close(fd)
 	return os.NewSyscallError("sendto", unix.Sendto(fd, slices.Concat(header, addrs, segment), 0, target))
 }

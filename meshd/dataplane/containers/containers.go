@@ -4,7 +4,6 @@
 package containers
 
 import (
-	"cmp"
 	"errors"
 	"net"
 	"net/netip"
@@ -51,12 +50,7 @@ func (c Containers) Sockets(vni uint32, container netip.Addr, visit func(local, 
 
 // Probe makes a container reset those of the connections that it does not have. Each has the local end first.
 func (c Containers) Probe(vni uint32, container netip.Addr, connections [][2]netip.AddrPort) error {
-	_, err := c.inside(vni, container, func() (first error) {
-		for _, ends := range connections {
-			first = cmp.Or(first, sockdiag.Tickle(ends[1], ends[0]))
-		}
-		return first
-	})
+	_, err := c.inside(vni, container, func() error { return sockdiag.Probe(container, connections) })
 	return err
 }
 

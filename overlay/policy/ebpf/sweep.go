@@ -44,7 +44,7 @@ func (f *Filter) Sweep() error {
 }
 
 func (f *Filter) sweepLocked(k *kernel) (err error) {
-	f.schedule = conntable.Sweep(func() (watching bool) {
+	f.schedule = k.table.Sweep(func() (watching bool) {
 		watching, err = k.sweep(f.Containers)
 		return watching
 	})
