@@ -152,9 +152,7 @@ func (f *forwarder) exchangeOne(ctx context.Context, m *mdns.Msg, upstream netip
 	}
 	r.health.recordSuccess(upstream, f.now())
 	if answer.Truncated && !tcp {
-		ctx, cancel := context.WithTimeout(ctx, f.timeoutOf(r))
-		defer cancel()
-		if whole, err := f.exchangeOver(ctx, true, m, upstream, r); err == nil || hasVerbatim(err) {
+		if whole, err := f.exchangeLarge(ctx, m, upstream, r); err == nil || hasVerbatim(err) {
 			return whole, err
 		}
 	}
@@ -162,6 +160,22 @@ func (f *forwarder) exchangeOne(ctx context.Context, m *mdns.Msg, upstream netip
 		return nil, fmt.Errorf("%s answered %s", upstream, mdns.RcodeToString[answer.Rcode])
 	}
 	return answer, nil
+}
+
+// exchangeLarge repeats a query whose answer was truncated. It prefers TCP, since fragments can be lost or forged on the way from an
+// upstream. If TCP fails, it offers the client's size over UDP.
+func (f *forwarder) exchangeLarge(ctx context.Context, m *mdns.Msg, upstream netip.AddrPort, r request) (*mdns.Msg, error) {
+	try := func(tcp bool) (*mdns.Msg, error) {
+		ctx, cancel := context.WithTimeout(ctx, f.timeoutOf(r))
+		defer cancel()
+		return f.exchangeOver(ctx, tcp, m, upstream, r)
+	}
+	answer, err := try(true)
+	if err == nil || hasVerbatim(err) || offeredSize(r.msg) <= ednsSize {
+		return answer, err
+	}
+	m.IsEdns0().SetUDPSize(offeredSize(r.msg))
+	return try(false)
 }
 
 func (f *forwarder) exchangeOver(ctx context.Context, tcp bool, m *mdns.Msg, upstream netip.AddrPort, r request) (*mdns.Msg, error) {
@@ -190,7 +204,7 @@ func (f *forwarder) exchangeOn(ctx context.Context, m *mdns.Msg, timeout time.Du
 		return nil, err
 	}
 	defer closeOnDone(ctx, conn)() // the library only observes deadlines
-	packet, err := roundTrip(&mdns.Conn{Conn: conn, UDPSize: 4096}, m, time.Now().Add(timeout))
+	packet, err := roundTrip(&mdns.Conn{Conn: conn, UDPSize: max(4096, offeredSize(m))}, m, time.Now().Add(timeout))
 	if err != nil {
 		return nil, err
 	}

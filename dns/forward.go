@@ -20,6 +20,9 @@ import (
 // manyRecords is the number of records from which an answer takes notable time to encode.
 const manyRecords = 64
 
+// tcpSize is the maximum size of a forwarded answer over TCP. It is larger than any over UDP.
+const tcpSize = mdns.MaxMsgSize - 1
+
 // errNoAnswer means that all upstreams failed, now or a moment ago.
 var errNoAnswer = errors.New("no upstream responded")
 
@@ -63,13 +66,13 @@ type request struct {
 }
 
 // forward answers a packet from upstreams and returns the answer in wire form, of at most size
-// bytes. It returns nil if the packet is invalid.
+// bytes. size is tcpSize for a client that uses TCP. It returns nil if the packet is invalid.
 func (f *forwarder) forward(ctx context.Context, packet []byte, clientIP netip.Addr, c *client, size int) []byte {
 	asked, err := unpackQuery(packet)
 	if err != nil {
 		return nil
 	}
-	r := request{msg: asked, client: clientIP, upstreams: c.upstreams, options: c.options, inside: c.inside, tcp: size > ednsSize}
+	r := request{msg: asked, client: clientIP, upstreams: c.upstreams, options: c.options, inside: c.inside, tcp: size == tcpSize}
 	r.health = cmp.Or(c.health, f.health)
 	answer, stale, err := f.askThroughGate(ctx, r, c)
 	if v, ok := errors.AsType[*verbatim](err); ok {
@@ -91,8 +94,8 @@ func (f *forwarder) forward(ctx context.Context, packet []byte, clientIP netip.A
 	if opt := asked.IsEdns0(); opt != nil {
 		answer.SetEdns0(ednsSize, opt.Do()).IsEdns0().Option = options
 	}
-	answer.Compress = true
 	answer.Truncate(size)
+	answer.Compress = true // also if it fits without, since it may then need no fragments
 	data, err := answer.Pack()
 	if err != nil {
 		f.log.Debug("cannot encode an upstream answer", "name", asked.Question[0].Name, "error", err)
@@ -205,7 +208,7 @@ func keyOf(r request) cacheKey {
 // fetch queries the upstreams and caches the answer. Identical queries at the same time are sent
 // once.
 func (f *forwarder) fetch(ctx context.Context, k cacheKey, r request) (*mdns.Msg, error) {
-	v, err, _ := f.flight.Do(fmt.Sprint(k, r.tcp, r.msg.IsEdns0() != nil), func() (any, error) {
+	v, err, _ := f.flight.Do(fmt.Sprint(k, r.tcp, offeredSize(r.msg)), func() (any, error) {
 		answer, err := f.exchange(ctx, upstreamQuery(r.msg), r)
 		if err == nil {
 			f.cache.put(k, answer, r.client, f.now())
@@ -218,6 +221,14 @@ func (f *forwarder) fetch(ctx context.Context, k cacheKey, r request) (*mdns.Msg
 		return nil, err
 	}
 	return v.(*mdns.Msg).Copy(), nil
+}
+
+// offeredSize returns the size of answers that a query offers by EDNS, or zero if it has no EDNS.
+func offeredSize(m *mdns.Msg) uint16 {
+	if opt := m.IsEdns0(); opt != nil {
+		return opt.UDPSize()
+	}
+	return 0
 }
 
 // upstreamQuery returns the query that asks another server for the answer to a client's.

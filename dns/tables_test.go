@@ -276,7 +276,7 @@ func TestTruncation(t *testing.T) {
 	for _, c := range []struct {
 		edns uint16
 		room int
-	}{{0, 512}, {100, 512}, {1000, 1000}, {65535, ednsSize}} {
+	}{{0, 512}, {100, 512}, {1000, 1000}, {ednsSize, ednsSize}} {
 		r, _ := ask(t, tab, "127.0.0.1", "many.", mdns.TypeA, func(m *mdns.Msg) {
 			if c.edns > 0 {
 				m.SetEdns0(c.edns, true)
@@ -393,7 +393,7 @@ func FuzzAnswer(f *testing.F) {
 			if what != send {
 				continue
 			}
-			if !tcp && len(data) > ednsSize {
+			if !tcp && len(data) > q.udpSize {
 				t.Fatalf("%d bytes over UDP", len(data))
 			}
 			var m mdns.Msg

@@ -8,8 +8,6 @@ import (
 	"net"
 	"net/netip"
 	"time"
-
-	mdns "github.com/miekg/dns"
 )
 
 // serveTCP accepts connections until listening ends, and then closes them. As in serveUDP,
@@ -75,7 +73,7 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, clientIP netip.Ad
 		answer, client, what := s.tables.Load().answer(&q, out, packet, clientIP, true)
 		release()
 		if what == forward {
-			answer, knew = s.fwd.forward(ctx, packet, clientIP, client, mdns.MaxMsgSize-1), fromUpstream
+			answer, knew = s.fwd.forward(ctx, packet, clientIP, client, tcpSize), fromUpstream
 		}
 		if len(answer) == 0 {
 			return nil

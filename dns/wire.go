@@ -12,9 +12,11 @@ const (
 	maxName = 255
 	// plainSize is the maximum size of a UDP answer to clients without EDNS (RFC 1035, 4.2.1).
 	plainSize = 512
-	// ednsSize is the maximum size of a UDP message with EDNS. Messages of this size are not
-	// fragmented.
+	// ednsSize is the size of UDP messages that the resolver offers to receive. Messages of this size are not fragmented.
 	ednsSize = 1232
+	// maxDatagram is the most that a UDP datagram can carry over IPv4. Up to that, clients get the size that they offer: fragments are
+	// not lost within a node, and some clients never ask again over TCP.
+	maxDatagram = 65507
 	// maxExtra limits the records after the question of a query.
 	maxExtra = 8
 )
@@ -150,7 +152,7 @@ func (q *query) parseExtra(i int, additional bool) int {
 	}
 	q.edns, q.ednsVersion, q.do = true, p[i+5], p[i+6]&0x80 != 0
 	q.options = p[i+10 : end]
-	q.udpSize = min(max(int(binary.BigEndian.Uint16(p[i+2:])), plainSize), ednsSize)
+	q.udpSize = min(max(int(binary.BigEndian.Uint16(p[i+2:])), plainSize), maxDatagram)
 	return end
 }
 
