@@ -179,11 +179,14 @@ func (t *tables) answerPTR(q *query, out, r []byte, tcp bool) []byte {
 
 // finish writes the number of answers. An empty answer gets an SOA record, which says how long it
 // may be cached.
+//
+// c-ares ignores that record. It takes the lowest TTL of all others, or an hour, so the answer also gets an additional HINFO record. An NS
+// record beside the SOA would do too, but some resolvers take that for a referral (RFC 2308, 2.2.1).
 func (t *tables) finish(q *query, out []byte, count int) []byte {
 	binary.BigEndian.PutUint16(out[6:], uint16(count))
 	if count == 0 && out[2]&flagTC == 0 {
-		out[9] = 1
-		out = append(out, t.soa...)
+		out[9], out[11] = 1, 1
+		out = append(append(out, t.soa...), t.hinfo...)
 	}
 	return q.finish(out, mdns.RcodeSuccess)
 }

@@ -19,7 +19,7 @@ type tables struct {
 	zones   map[string]*zone
 	// soa is the authority section of negative answers.
 	soa []byte
-	// hinfo is the answer to ANY queries (RFC 8482).
+	// hinfo is the answer to ANY queries (RFC 8482), and the additional record of empty answers.
 	hinfo         []byte
 	privateRanges []netip.Prefix
 	// localhost and localhostPTR hold the records of localhost and of its addresses.

@@ -476,3 +476,13 @@ func TestFallbackNamesInOwnZones(t *testing.T) {
 func TestEveryFieldIsCompared(t *testing.T) {
 	fields.Compared(t, unchanged)
 }
+
+func TestEmptyAnswerHasTTLBesideItsSOA(t *testing.T) {
+	r, _ := ask(t, compile(sample(), 5*time.Second), "127.0.0.1", "many.", mdns.TypeMX, func(m *mdns.Msg) { m.SetEdns0(ednsSize, false) })
+	if len(r.Answer) != 0 || len(r.Ns) != 1 || r.Ns[0].Header().Rrtype != mdns.TypeSOA {
+		t.Fatalf("got %v, want no answer, and only an SOA record as the authority", r)
+	}
+	if !slices.ContainsFunc(withoutOPT(r.Extra), func(rr mdns.RR) bool { return rr.Header().Ttl == 5 }) || r.IsEdns0() == nil {
+		t.Errorf("got the additional records %v, want OPT and one with a TTL of 5", r.Extra)
+	}
+}
