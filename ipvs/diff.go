@@ -61,7 +61,8 @@ func Diff(have, want State) Plan {
 }
 
 func sameBalance(a, b Service) bool {
-	return a.Algorithm == b.Algorithm && a.Affinity == b.Affinity && a.PreferLocal == b.PreferLocal && a.LocalOnly == b.LocalOnly &&
+	return a.Algorithm == b.Algorithm && a.Table == b.Table &&
+		a.Affinity == b.Affinity && a.PreferLocal == b.PreferLocal && a.LocalOnly == b.LocalOnly &&
 		a.Hold == b.Hold && a.ByPacket == b.ByPacket && a.AffinityGroup == b.AffinityGroup && a.DirectReturn == b.DirectReturn && a.Ejection == b.Ejection && slices.Equal(a.Backends, b.Backends)
 }
 

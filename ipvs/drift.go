@@ -100,6 +100,11 @@ func spreadText(s Service) string {
 	if s.Algorithm != Random2 && s.Algorithm != "" {
 		text += ", by " + string(s.Algorithm)
 	}
+	if s.Table == NoTable {
+		text += " without a table"
+	} else if s.Table != DefaultTable {
+		text += fmt.Sprintf(" with %d entries", s.Table.Size())
+	}
 	if s.Affinity > 0 {
 		text += fmt.Sprintf(", clients stay for %v", s.Affinity)
 	}

@@ -7,8 +7,9 @@ import (
 )
 
 // Sizes of the lookup table. They are primes, so that every step size visits all entries. With up
-// to a hundred backends, their shares differ by about one percent.
+// to a hundred backends, their shares in MaglevTable differ by about one percent.
 const (
+	tinyTable  = 509
 	smallTable = 4093
 	largeTable = 65521
 )
@@ -23,6 +24,11 @@ func MaglevTable(backends []Backend) []int {
 	if len(backends) > 100 {
 		size = largeTable
 	}
+	return fillTable(backends, size)
+}
+
+// fillTable returns a lookup table for at least one backend. size must be a prime.
+func fillTable(backends []Backend, size int) []int {
 	order := make([]int, len(backends))
 	for i := range order {
 		order[i] = i

@@ -78,6 +78,9 @@ func normalizeService(s Service) (Service, error) {
 	if s.Algorithm == "" {
 		s.Algorithm = Random2
 	}
+	if s.Algorithm != Maglev {
+		s.Table = DefaultTable
+	}
 	if s.Affinity == 0 {
 		s.AffinityGroup = 0
 	}
@@ -109,6 +112,8 @@ func checkChoice(s Service) error {
 	switch {
 	case !slices.Contains(Algorithms(), s.Algorithm):
 		return fmt.Errorf("unknown algorithm %q", s.Algorithm)
+	case s.Table > MediumTable:
+		return fmt.Errorf("unknown lookup table %d", s.Table)
 	case s.Affinity < 0 || s.Affinity > MaxAffinity || s.Affinity%time.Second != 0:
 		return fmt.Errorf("affinity of %v: must be whole seconds, at most %v", s.Affinity, MaxAffinity)
 	}

@@ -129,6 +129,8 @@ type Service struct {
 	Backends []Backend
 	// Algorithm chooses the backend of a new connection. The default is Random2.
 	Algorithm Algorithm
+	// Table selects the lookup table if Algorithm is Maglev.
+	Table Table
 	// Affinity is the time for which new connections from the same client address go to the same
 	// backend, counted from the client's last new connection, in whole seconds. Zero disables it.
 	Affinity time.Duration

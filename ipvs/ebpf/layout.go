@@ -211,6 +211,7 @@ const (
 	directReturn = 4  // SERVICE_RETURN, may be combined with either
 	byPacket     = 8  // SERVICE_BY_PACKET, likewise
 	holding      = 16 // SERVICE_HOLD, likewise
+	tableShift   = 6  // the two highest bits have the ipvs.Table
 )
 
 // Kinds of node addresses: ordinary, NODE_ADDR_TUNNEL and NODE_ADDR_MESH.
@@ -230,6 +231,7 @@ func serviceOf(s ipvs.Service) service {
 	case s.PreferLocal:
 		out.Local = preferLocal
 	}
+	out.Local |= uint8(s.Table) << tableShift
 	if s.Hold {
 		out.Local |= holding
 	}
@@ -251,6 +253,7 @@ func duration(seconds uint32) time.Duration { return time.Duration(seconds) * ti
 func (v service) read(k ipvs.Key) ipvs.Service {
 	out := ipvs.Service{Key: k, Affinity: duration(v.Affinity), PreferLocal: v.Local&preferLocal != 0, LocalOnly: v.Local&localOnly != 0}
 	out.DirectReturn, out.ByPacket, out.Hold = v.Local&directReturn != 0, v.Local&byPacket != 0, v.Local&holding != 0
+	out.Table = ipvs.Table(v.Local >> tableShift)
 	out.Ejection = ipvs.Ejection{
 		After: int(v.EjectAfter), Within: duration(v.EjectWithin), First: duration(v.EjectFirst), Longest: duration(v.EjectLongest),
 	}

@@ -22,6 +22,7 @@
 //   - There are no counters for services, and no list of connections.
 //   - LeastConn and Random2 choose at random.
 //   - Affinity and Maglev use the client's address. Clients may get another backend when backends are added or removed.
+//   - Maglev with another table than ipvs.DefaultTable chooses at random.
 //   - Answers always return through the entry node (no direct server return).
 //   - Failing backends are not detected, so none is ejected.
 //   - Published ports do not answer on 127.0.0.1.

@@ -223,7 +223,7 @@ const seed = 0x6d657368
 // slot writes the slot of a new connection to a register: by the client's address, in turn, or at random.
 func (r rule) slot(v version, register uint32) []expr.Any {
 	n := uint32(len(r.slots))
-	if r.service.Affinity > 0 || r.service.Algorithm == ipvs.Maglev {
+	if r.service.Affinity > 0 || r.service.Algorithm == ipvs.Maglev && r.service.Table == ipvs.DefaultTable {
 		return []expr.Any{
 			&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: v.source, Len: v.size},
 			&expr.Hash{SourceRegister: register, DestRegister: register, Length: v.size, Modulus: n, Seed: seed, Type: expr.HashTypeJenkins},

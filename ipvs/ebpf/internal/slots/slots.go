@@ -14,10 +14,10 @@ import (
 func Of(s ipvs.Service) []ipvs.Backend {
 	backends := s.Choosable()
 	var order []int
-	switch s.Algorithm {
-	case ipvs.Maglev:
+	switch {
+	case s.Algorithm == ipvs.Maglev && s.Table != ipvs.NoTable:
 		order = maglevTable(s, backends)
-	case ipvs.LeastConn:
+	case s.Algorithm == ipvs.LeastConn:
 		for i := range backends {
 			order = append(order, i)
 		}
@@ -39,7 +39,7 @@ func maglevTable(s ipvs.Service, backends []ipvs.Backend) []int {
 			backends[i].Port = 0
 		}
 	}
-	return ipvs.MaglevTable(backends)
+	return s.Table.Fill(backends)
 }
 
 // maxSlots is the maximum number of slots of a service, unless it has more backends. With higher weights, the shares

@@ -56,3 +56,42 @@ func TestInterleaveIsEven(t *testing.T) {
 		}
 	}
 }
+
+func hashed(backends []ipvs.Backend) []ipvs.Backend {
+	return Of(ipvs.Service{Algorithm: ipvs.Maglev, Table: ipvs.TableFor(backends), Backends: backends})
+}
+
+func TestChosenTablesRespectWeights(t *testing.T) {
+	for _, weights := range [][]uint16{{1}, {256}, {1, 4}, {256, 128}, {256, 1}, {255, 256}} {
+		for _, n := range []int{1, 2, 3, 25, 26, 204, 205} {
+			backends, sum := manyBackends(n, func(i int) uint16 { return weights[i%len(weights)] }), 0.0
+			slots, got := hashed(backends), map[netip.Addr]float64{}
+			for _, s := range slots {
+				got[s.Addr]++
+			}
+			for _, b := range backends {
+				sum += float64(b.Weight)
+			}
+			for _, b := range backends {
+				if want := float64(len(slots)) * float64(b.Weight) / sum; got[b.Addr] < 0.95*want || got[b.Addr] > 1.05*want {
+					t.Fatalf("%d backends with weights %v: %s has %v slots, want %.1f", n, weights, b.Addr, got[b.Addr], want)
+				}
+			}
+		}
+	}
+}
+
+func TestChosenTablesAreConsistent(t *testing.T) {
+	for _, n := range []int{4, 20, 100} {
+		backends := manyBackends(n+1, func(int) uint16 { return 1 })
+		before, after, moved := hashed(backends[:n]), hashed(backends), 0
+		for i := range before {
+			if before[i] != after[i] {
+				moved++
+			}
+		}
+		if moved > len(before)/n+len(before)/10 {
+			t.Errorf("one backend more than %d has moved %d of %d slots", n, moved, len(before))
+		}
+	}
+}
