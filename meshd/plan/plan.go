@@ -285,13 +285,16 @@ func gateway4(n protocol.Network) netip.Addr {
 // loadBalanced returns the load-balanced services of a network: virtual IPs, or published ports on the mesh network.
 func loadBalanced(in local, n protocol.Network, nodes map[string]node) (out []ipvs.Service, holds []Hold) {
 	backends := backendsByService(n, nodes, in.Self)
+	room := maxHashSlots
 	for _, svc := range n.Services {
 		if n.Ingress {
+			first := len(out)
 			for _, p := range ingressPorts(svc.Ports) {
 				s := ipvs.Service{Key: ipvs.Key{VNI: n.VNI}, Name: svc.Name, Backends: backends[svc.ID], Hold: holdsPorts(n, svc, in.Self)}
 				ports := applyBalance(withoutIPv6(published(in, s, p, svc.Labels), n), svc.Labels)
 				out, holds = append(out, ports...), append(holds, holdsOf(ports, svc, p.TargetPort)...)
 			}
+			room = hashSessions(out[first:], room)
 			continue
 		}
 		for _, vip := range svc.VIPs {

@@ -75,7 +75,8 @@ var (
 	Primary = balancing.declare("mesh.primary", "=http://:8008/primary", Label{Parser: "primary", Needs: feature.Primaries, private: true},
 		"Clients reach only the task that passes this check: a URL without a host, or a command.")
 	Balance = balancing.declare("mesh.lb", "=rr", Label{Parser: "plan"},
-		"`random2` (default: the less busy of two random tasks), `rr` (round robin), `leastconn` or `maglev` (consistent hashing).")
+		"`random2` (default: the less busy of two random tasks), `rr` (round robin), `leastconn` or `maglev` (consistent hashing). "+
+			"Published UDP ports use a hash by default.")
 	Protocol = balancing.declare(protocolKey, "=8080/http,50051/grpc", Label{Check: checkProtocols},
 		"Balances and measures each request that other services send to these ports.")
 	Affinity = balancing.declare("mesh.lb.affinity", "=10m", Label{Parser: "plan"},
