@@ -135,8 +135,8 @@ func TestOneClientDoesNotStarveOthers(t *testing.T) {
 		}
 		got += n
 	}
-	if b.refused != 0 {
-		t.Errorf("%d queries were dropped", b.refused)
+	if len(b.refused) != 0 {
+		t.Errorf("%d queries were dropped", len(b.refused))
 	}
 	server.Close()
 	if _, err := b.read(); !errors.Is(err, net.ErrClosed) {

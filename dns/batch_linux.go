@@ -46,8 +46,8 @@ type batch struct {
 	first, queued int // answers out[first:queued] are still to be sent
 
 	backlog backlog
-	// refused is the number of queries for which the backlog had no room.
-	refused uint64
+	// refused has the client of each query for which the backlog had no room.
+	refused []netip.Addr
 }
 
 // mmsghdr is struct mmsghdr of recvmmsg(2).
@@ -134,7 +134,7 @@ func (b *batch) postpone(n int) {
 	for i := range n {
 		packet, from := b.query(i)
 		if !b.backlog.add(clientOf(from), packet, &b.addrs[i]) {
-			b.refused++
+			b.refused = append(b.refused, clientOf(from))
 		}
 	}
 }

@@ -36,6 +36,7 @@ type forwarder struct {
 
 	gate    Gate
 	gateLog rate.Sometimes
+	onLimit func(name string, value int, client netip.Addr) // see Config.OnLimit
 
 	inside atomic.Pointer[DialInsideFunc]
 	next   atomic.Pointer[DialFunc]

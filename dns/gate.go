@@ -9,6 +9,8 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
+
+	"github.com/meshd/meshd/internal/overlimit"
 )
 
 // Gate decides which names outside the zones a client may resolve, and learns the answers before the client does, also those from the
@@ -54,6 +56,7 @@ func (f *forwarder) askThroughGate(ctx context.Context, r request, c *client) (_
 	}
 	answer, stale, err := f.ask(ctx, r, c, toNext)
 	if limited && hasVerbatim(err) { // the gate cannot learn it
+		f.onLimit(overlimit.DNSRecords, maxRecords, clientIP)
 		return nil, false, errComplex
 	}
 	if err != nil || answer.Rcode != mdns.RcodeSuccess || len(answer.Answer) == 0 {

@@ -12,6 +12,8 @@ type quota struct {
 	// When all clients together have crowdedAt requests, the limit per client is crowdedLimit. So
 	// a few busy clients do not lock out the others.
 	crowdedAt, crowdedLimit int
+	// refused is called with the limit that applies when acquire fails. It is optional.
+	refused func(limit int, client netip.Addr)
 
 	mu        sync.Mutex
 	perClient map[netip.Addr]int
@@ -25,18 +27,26 @@ func newQuota(limit, crowded, scarce int) *quota {
 // acquire returns false if the client has reached its limit. Otherwise the caller must call
 // release.
 func (q *quota) acquire(from netip.Addr) bool {
+	limit, ok := q.take(from)
+	if !ok && q.refused != nil {
+		q.refused(limit, from)
+	}
+	return ok
+}
+
+func (q *quota) take(from netip.Addr) (limit int, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	limit := q.limit
+	limit = q.limit
 	if q.total >= q.crowdedAt {
 		limit = q.crowdedLimit
 	}
 	if q.perClient[from] >= limit {
-		return false
+		return limit, false
 	}
 	q.perClient[from]++
 	q.total++
-	return true
+	return limit, true
 }
 
 func (q *quota) release(from netip.Addr) {

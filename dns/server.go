@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/internal/tick"
 )
 
@@ -39,6 +40,9 @@ type Config struct {
 	Clock func() time.Time
 	// Gate limits the names that are forwarded. The default allows all.
 	Gate Gate
+	// OnLimit is called for each query or connection that the server refuses or drops because of a limit. It gets the limit's name, such
+	// as dns_forwards, and its value. It is optional, is called concurrently, and must not block.
+	OnLimit func(name string, value int, client netip.Addr)
 }
 
 const (
@@ -47,6 +51,8 @@ const (
 	// maxConns limits the TCP connections of a client. Each handles one query at a time. When all
 	// clients together have crowdedConnsAt connections, the limit is crowdedConnLimit.
 	maxConns, crowdedConnsAt, crowdedConnLimit = 256, 1024, 2
+	// defaultForwards is the default of Config.Forwards.
+	defaultForwards = 1024
 	// crowdedForwardsAt and crowdedForwardLimit are the same limits for queries that wait for
 	// upstreams (Config.Forwards). Each of them has a socket for each attempt.
 	crowdedForwardsAt, crowdedForwardLimit = 4096, 16
@@ -76,6 +82,9 @@ func New(cfg Config) *Server {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}
+	if cfg.OnLimit == nil {
+		cfg.OnLimit = func(string, int, netip.Addr) {}
+	}
 	if cfg.TTL <= 0 {
 		cfg.TTL = 5 * time.Second
 	}
@@ -83,7 +92,7 @@ func New(cfg Config) *Server {
 		cfg.Timeout = 2 * time.Second
 	}
 	if cfg.Forwards <= 0 {
-		cfg.Forwards = 1024
+		cfg.Forwards = defaultForwards
 	}
 	cfg.CacheSize = cmp.Or(cfg.CacheSize, 4096)
 	if cfg.Sockets <= 0 {
@@ -91,9 +100,11 @@ func New(cfg Config) *Server {
 	}
 	s := &Server{cfg: cfg, changed: make(chan struct{}, 1), counters: newCounters()}
 	s.forwards, s.conns = newQuota(cfg.Forwards, crowdedForwardsAt, crowdedForwardLimit), newQuota(maxConns, crowdedConnsAt, crowdedConnLimit)
+	s.forwards.refused = func(limit int, client netip.Addr) { cfg.OnLimit(overlimit.DNSForwards, limit, client) }
+	s.conns.refused = func(limit int, client netip.Addr) { cfg.OnLimit(overlimit.DNSConnections, limit, client) }
 	s.fwd = &forwarder{
 		log: cfg.Logger, timeout: cfg.Timeout, gate: cfg.Gate, gateLog: rate.Sometimes{Interval: gateLogPeriod},
-		now: cfg.Clock, cache: newCache(cfg.CacheSize), health: newUpstreamHealth(), inFlight: &s.inFlight,
+		now: cfg.Clock, cache: newCache(cfg.CacheSize), health: newUpstreamHealth(), inFlight: &s.inFlight, onLimit: cfg.OnLimit,
 		self: func() []netip.AddrPort { return s.tables.Load().listen },
 	}
 	s.Set(State{})

@@ -312,7 +312,16 @@ func TestForwardsPerClientAreLimited(t *testing.T) {
 		<-release
 		address(w, r, "192.0.2.7")
 	})
-	_, addr := run(t, Config{Forwards: 2, Timeout: 5 * time.Second}, sample(up))
+	limits := make(chan string, 3)
+	note := func(name string, value int, client netip.Addr) {
+		limits <- fmt.Sprintf("%s %d %s", name, value, client)
+	}
+	_, addr := run(t, Config{Forwards: 2, Timeout: 5 * time.Second, OnLimit: note}, sample(up))
+	defer func() {
+		if len(limits) != 1 || <-limits != "dns_forwards 2 127.0.0.1" {
+			t.Error("want one report of the limit, with the client")
+		}
+	}()
 	replies := make(chan *mdns.Msg, 3)
 	for _, name := range []string{"a.test.", "b.test.", "c.test."} {
 		go func() {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
+
+	"github.com/meshd/meshd/internal/overlimit"
 )
 
 // serveUDP answers queries on one socket until listening ends. Forwarded queries use ctx instead,
@@ -41,10 +43,11 @@ func (s *Server) answerUDP(ctx context.Context, conn *net.UDPConn) error {
 			}
 			return err
 		}
-		if queries.refused > 0 {
-			s.counters.shed.Add(queries.refused)
-			queries.refused = 0
+		for _, client := range queries.refused {
+			s.counters.shed.Add(1)
+			s.cfg.OnLimit(overlimit.DNSBacklog, maxBacklog/2, client)
 		}
+		queries.refused = queries.refused[:0]
 		began, tables := time.Now(), s.tables.Load()
 		if repeats == nil && s.offload.Load() != nil {
 			repeats = newRecent(began)
