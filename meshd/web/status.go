@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/meshd/web/attempts"
 )
 
@@ -81,6 +82,8 @@ type Vitals struct {
 	Faults  []CallFault `json:",omitempty"`
 	// Taken has the ports that routes need but do not get, with the name of the service that publishes each, or "" for another program.
 	Taken map[uint16]string `json:",omitempty"`
+	// Limits has the limits that have taken effect.
+	Limits []overlimit.Status `json:",omitempty"`
 }
 
 // Traffic has the counters of a way into a service.

@@ -101,6 +101,9 @@ func (c *conn) refuse(head Head, first bool, err error) net.Conn {
 		c.SetDeadline(time.Time{})
 		return &replayed{coalesce.Plain(c.Conn), append([]byte(head), c.in.rest()...)}
 	}
+	if c.server.Unreadable != nil {
+		c.server.Unreadable(c.client, err)
+	}
 	if status := refusal(0); errors.As(err, &status) {
 		fmt.Fprintf(c, "HTTP/1.1 %s\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n%[1]s", status)
 		c.linger()

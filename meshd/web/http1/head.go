@@ -17,8 +17,8 @@ import (
 // fields, the case of their names, and the reason phrase.
 type Head string
 
-// errLongHead means that a head exceeds its limit.
-var errLongHead = errors.New("the header is too large")
+// ErrLongHead means that a head exceeds its limit.
+var ErrLongHead = errors.New("the header is too large")
 
 // ReadHead reads up to and including the first empty line. With an error, it returns what it has read.
 func ReadHead(from *bufio.Reader, limit int) (Head, error) {
@@ -35,7 +35,7 @@ func ReadHead(from *bufio.Reader, limit int) (Head, error) {
 		text.Write(line)
 		switch {
 		case text.Len() > limit:
-			return "", errLongHead
+			return "", ErrLongHead
 		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
 			return Head(text.String()), err
 		case start && (string(line) == "\r\n" || string(line) == "\n"):

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -29,8 +30,8 @@ func (in *input) request(limit time.Duration, maxSize int) (*http.Request, Head,
 		}
 	}
 	head, err := ReadHead(in.buffer, maxSize)
-	if errors.Is(err, errLongHead) {
-		return nil, "", refusal(http.StatusRequestHeaderFieldsTooLarge)
+	if errors.Is(err, ErrLongHead) {
+		return nil, "", fmt.Errorf("%w: %w", refusal(http.StatusRequestHeaderFieldsTooLarge), err)
 	} else if err != nil && !errors.Is(err, io.EOF) {
 		return nil, "", err
 	}

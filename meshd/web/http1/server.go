@@ -25,6 +25,10 @@ import (
 
 // Server serves connections with the settings of an http.Server.
 type Server struct {
+	// Unreadable is called with the client's address when the head of a request is invalid or incomplete. It is optional, and must be
+	// set before Serve.
+	Unreadable func(client string, err error)
+
 	std        *http.Server
 	rest       *connqueue.Queue // connections for std
 	report     func(net.Conn, http.ConnState)

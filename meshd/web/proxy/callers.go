@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/proxy/inside"
@@ -118,6 +119,9 @@ func (p *Proxy) listenIn(key callerKey, want *web.Caller, ports portStates) (err
 		c.Caller, err = inside.Open(key.Namespace, inside.Config{
 			ErrorLog: log.New(panics{p.cfg.Logger}, "", 0),
 			Handler:  func(to netip.AddrPort) http.Handler { return newCall(p, c, last, to) },
+			OverLimit: func(limit int) {
+				p.limits.Add(overlimit.Event{Limit: overlimit.HTTPCalls, Value: limit, Service: last.Name})
+			},
 			Foreign: func(to netip.AddrPort, what string) string {
 				return p.view.Load().callees[to].mismatch(last.Name + " " + what)
 			},

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
 	"github.com/meshd/meshd/meshd/web/proxy/eject"
@@ -128,6 +129,7 @@ func (c *call) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer x.endCall()
 	switch {
 	case c.from.requests.Add(1) > inside.MaxCalls:
+		c.proxy.limits.Add(overlimit.Event{Limit: overlimit.HTTPCalls, Value: inside.MaxCalls, Service: c.who.Name})
 		x.page(http.StatusTooManyRequests, "This container has too many calls in flight.")
 	case r.Method == http.MethodConnect:
 		x.page(http.StatusMethodNotAllowed, x.target.callee.mismatch(c.who.Name+" asks for a tunnel"))

@@ -54,6 +54,7 @@ func (p *Proxy) run(ctx context.Context) error {
 		v := p.view.Load()
 		_ = v.metrics(w)
 		p.figures.WriteMetrics(w, time.Now())
+		limitMetrics(w, p.limits.Read())
 		expiryMetrics(w, p.status(v, v.table.Places()))
 	})
 	mux.HandleFunc("GET /requests", p.handleRequests)

@@ -101,6 +101,7 @@ func (x *exchange) Write(data []byte) (n int, err error) {
 	}
 	x.stall.Write(func() { n, err = x.ResponseWriter.Write(data) })
 	x.written += int64(n)
+	x.stall.Note(err)
 	x.undelivered = err != nil
 	return n, err
 }
@@ -108,6 +109,7 @@ func (x *exchange) Write(data []byte) (n int, err error) {
 // FlushError sends buffered data. It is called by http.ResponseController.
 func (x *exchange) FlushError() (err error) {
 	x.stall.Write(func() { err = http.NewResponseController(x.ResponseWriter).Flush() })
+	x.stall.Note(err)
 	x.undelivered = x.undelivered || err != nil
 	return err
 }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/meshd/web/http1"
 	"github.com/meshd/meshd/meshd/web/proxy/replay"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
@@ -144,7 +145,11 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		b.markFailed(x.call == nil || x.judgeTask(true))
 		if !errors.Is(err, errDial) && !replay.Unsent(err) {
-			if broken++; !upstream.Repeatable(r) || broken == maxTries || !x.target.stats.budget.Spend() {
+			if broken++; !upstream.Repeatable(r) || broken == maxTries {
+				return nil, err
+			}
+			if !x.target.stats.budget.Spend() {
+				x.overLimit(overlimit.HTTPRetries, 0)
 				return nil, err
 			}
 		}

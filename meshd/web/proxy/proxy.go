@@ -34,6 +34,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates"
 	"github.com/meshd/meshd/meshd/web/http1"
@@ -64,6 +65,7 @@ type Proxy struct {
 	certs   *certificates.Provider
 	access  atomic.Pointer[accesslog.Log]
 	clients *clients.Counter
+	limits  overlimit.Counter
 	streams streams
 	figures measure.Table
 	recent  recent.Log
@@ -96,7 +98,8 @@ func Run(ctx context.Context, cfg Config) error {
 }
 
 func newProxy(cfg Config) (*Proxy, error) {
-	p := &Proxy{cfg: cfg, clients: clients.NewCounter(), listeners: map[binding]*listener{}, idleSince: time.Now()}
+	p := &Proxy{cfg: cfg, listeners: map[binding]*listener{}, idleSince: time.Now()}
+	p.clients = clients.NewCounter(&p.limits)
 	p.callers, p.inherited = map[callerKey]*caller{}, map[callerKey][]net.Listener{}
 	p.recheck = time.NewTimer(idleExit)
 	p.streams.open = map[*admission]func(){}
@@ -116,6 +119,7 @@ func newProxy(cfg Config) (*Proxy, error) {
 	plain.Protocols.SetUnencryptedHTTP2(true) // for gRPC without TLS
 	secure.TLSConfig = encryption.Clone()     // the server changes it when it sets up HTTP/2, in another goroutine
 	p.plain, p.secure = http1.New(plain), http1.New(secure)
+	p.plain.Unreadable, p.secure.Unreadable = p.countUnreadable, p.countUnreadable
 	p.quic = h3.New(func() *http3.Server {
 		return &http3.Server{
 			Handler: p, TLSConfig: http3.ConfigureTLSConfig(encryption.Clone()), MaxHeaderBytes: maxHeader, IdleTimeout: idleTime,

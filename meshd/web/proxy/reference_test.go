@@ -23,6 +23,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 	if err := v.metrics(&text); err != nil {
 		t.Fatal(err)
 	}
+	limitMetrics(&text, nil)
 	expiryMetrics(&text, web.Status{Routes: []web.Route{{Validity: web.Validity{NotAfter: now}}}})
 
 	families := regexp.MustCompile(`# HELP (\w+) (.*)\n# TYPE \w+ (\w+)\n\w+\{(.*)\}`).FindAllStringSubmatch(text.String(), -1)

@@ -16,8 +16,11 @@ import (
 	"golang.org/x/net/http/httpguts"
 	"golang.org/x/net/http2"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/meshd/web/http1"
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
 	"github.com/meshd/meshd/meshd/web/proxy/grpcstatus"
+	"github.com/meshd/meshd/meshd/web/proxy/login"
 	"github.com/meshd/meshd/meshd/web/proxy/stall"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
@@ -247,6 +250,8 @@ func (x *exchange) admit() bool {
 			x.page(http.StatusTooManyRequests, "You have sent too many requests. Try again later.")
 			return false
 		}
+		forgotten := overlimit.Event{Limit: overlimit.HTTPRateClients, Value: clients.MaxClients, Service: t.service.Name}
+		x.proxy.limits.AddN(forgotten, t.limiter.TakeEvicted())
 	}
 	if t.clientCA != nil && !x.certified() {
 		return false
@@ -255,6 +260,9 @@ func (x *exchange) admit() bool {
 		name, password, _ := x.request.BasicAuth()
 		ok, err := t.users.Check(x.request.Context(), x.client, name, password)
 		if err != nil {
+			if x.request.Context().Err() == nil {
+				x.overLimit(overlimit.HTTPPasswords, login.MaxFailures)
+			}
 			x.page(http.StatusTooManyRequests, "You have sent too many wrong passwords. Try again in a minute.")
 			return false
 		}
@@ -327,6 +335,11 @@ func probeBody(r *http.Request) {
 
 // errorPage writes the error response for a request that could not be forwarded.
 func (x *exchange) errorPage(err error) {
+	if isBadBody(err) {
+		x.stall.Note(err)
+	} else if errors.Is(err, http1.ErrLongHead) {
+		x.overLimit(overlimit.HTTPResponseHeader, upstream.MaxResponseHeader)
+	}
 	var size *http.MaxBytesError
 	switch {
 	case x.request.Context().Err() != nil, x.backend != nil && x.left() && !errors.Is(err, errDial):

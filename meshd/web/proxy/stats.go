@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/attempts"
 	"github.com/meshd/meshd/meshd/web/measure"
@@ -69,6 +70,9 @@ func (x *exchange) done() {
 		x.target.stats.count(x.status, took, x.written)
 		if x.target.service.Name != "" { // see call.direct
 			x.proxy.figures.Record(x.start.Add(took), x.series(), x.result(), cmp.Or(x.latency, took))
+		}
+		if x.stall.Stalled() {
+			x.overLimit(overlimit.HTTPStall, 0)
 		}
 		x.remember(took)
 		x.countAttempt(took)
@@ -337,7 +341,7 @@ func (p *Proxy) handleVitals(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "it has received no routes", http.StatusServiceUnavailable)
 		return
 	}
-	out := web.Vitals{PID: os.Getpid(), Faults: p.callFaults(v), Taken: p.takenPorts(v)}
+	out := web.Vitals{PID: os.Getpid(), Faults: p.callFaults(v), Taken: p.takenPorts(v), Limits: p.limits.Read()}
 	add := func(t *target, way string) {
 		if traffic := t.traffic(way); all || traffic.Total+traffic.Unserved > 0 {
 			out.Traffic = append(out.Traffic, traffic)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/web/proxy/gauge"
 	"github.com/meshd/meshd/meshd/web/proxy/grpcstatus"
@@ -64,8 +65,12 @@ func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 		pause = min(pause, gauge.WakeInterval)
 		x.wake(ctx)
 	}
+	if time.Since(since) > limit || x.call != nil && t.callee == x.call.direct {
+		return false
+	}
 	// Callers have limits of their own, so that one cannot take the places of the others.
-	if time.Since(since) > limit || x.call == nil && t.stats.waiting.Load() >= maxWaiting || x.call != nil && t.callee == x.call.direct {
+	if x.call == nil && t.stats.waiting.Load() >= maxWaiting {
+		x.overLimit(overlimit.HTTPWaiting, maxWaiting)
 		return false
 	}
 	t.stats.waiting.Add(1)

@@ -2,16 +2,20 @@ package clients
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
 func TestLimitsOfClients(t *testing.T) {
-	c := NewCounter()
+	var limits overlimit.Counter
+	c := NewCounter(&limits)
+	c.public, c.private = affordable(256<<20, 1<<20)
 	public, neighbour, private := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2"), netip.MustParseAddr("10.0.0.1")
-	for i := range maxConnections {
+	for i := range minConnections {
 		if !c.connect(public) || !c.connect(private) {
 			t.Fatalf("connection %d is refused", i)
 		}
@@ -19,7 +23,7 @@ func TestLimitsOfClients(t *testing.T) {
 	if c.connect(neighbour) || !c.connect(private) || !c.connect(netip.MustParseAddr("192.0.2.1")) {
 		t.Error("want one connection too many for a public network, and room for all others")
 	}
-	for i := range maxRequests {
+	for i := range minRequests {
 		if !c.Begin(public) {
 			t.Fatalf("request %d is refused", i)
 		}
@@ -31,6 +35,26 @@ func TestLimitsOfClients(t *testing.T) {
 	c.End(public)
 	if !c.Begin(neighbour) {
 		t.Error("a request that has ended counts")
+	}
+	want := []overlimit.Status{
+		{Event: overlimit.Event{Limit: overlimit.HTTPConnections, Value: minConnections, Client: neighbour}, Total: 1, Problem: true},
+		{Event: overlimit.Event{Limit: overlimit.HTTPRequests, Value: minRequests, Client: neighbour}, Total: 1, Problem: true},
+	}
+	if got := limits.Read(); !slices.Equal(got, want) {
+		t.Errorf("got the refusals %+v, want %+v", got, want)
+	}
+}
+
+func TestLimitOfPublicAddressGrowsWithTheMachine(t *testing.T) {
+	for _, m := range []struct {
+		memory, files uint64
+		want          int
+	}{{128 << 20, 1 << 19, minConnections}, {2 << 30, 1 << 19, 6553}, {16 << 30, 1 << 19, 52428}, {16 << 30, 4096, 2048}} {
+		var c Counter
+		c.public, c.private = affordable(m.memory, m.files)
+		if got := c.limitFor(netip.MustParseAddr("192.0.2.1"), minConnections); got != m.want {
+			t.Errorf("%+v: got a limit of %d", m, got)
+		}
 	}
 }
 

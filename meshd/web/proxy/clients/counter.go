@@ -6,6 +6,7 @@ package clients
 import (
 	"context"
 	"errors"
+	"math"
 	"net"
 	"net/http"
 	"net/netip"
@@ -15,12 +16,13 @@ import (
 	"github.com/pires/go-proxyproto"
 	"github.com/quic-go/quic-go"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/internal/overlimit"
 )
 
 const (
-	// maxConnections limits the connections of one public address, and maxRequests its concurrent HTTP/2 and HTTP/3 requests. See
-	// limitFor for private addresses.
-	maxConnections, maxRequests = 1000, 5000
+	// One address may always have minConnections connections, and minRequests concurrent HTTP/2 and HTTP/3 requests. See limitFor.
+	minConnections, minRequests = 1000, 5000
 	// requestMemory is how much memory a request uses in the proxy, in bytes.
 	requestMemory = 40 << 10
 	// MaxHandshakes is the number of pending HTTP/3 handshakes from which new clients must validate their address.
@@ -31,6 +33,9 @@ const (
 type Counter struct {
 	Requests   atomic.Int64 // in flight; the handler counts them
 	handshakes atomic.Int64 // incomplete HTTP/3 handshakes
+	// public and private are the numbers of connections and of requests that the machine can afford for one such address.
+	public, private int
+	limits          *overlimit.Counter
 
 	mu      sync.Mutex
 	all     int                // connections
@@ -38,9 +43,23 @@ type Counter struct {
 	streams map[netip.Addr]int // requests in flight over HTTP/2 and HTTP/3
 }
 
-// NewCounter returns a Counter without connections.
-func NewCounter() *Counter {
-	return &Counter{open: map[netip.Addr]int{}, streams: map[netip.Addr]int{}}
+// NewCounter returns a Counter without connections. It adds its refusals to limits.
+func NewCounter(limits *overlimit.Counter) *Counter {
+	c := &Counter{limits: limits, open: map[netip.Addr]int{}, streams: map[netip.Addr]int{}}
+	var machine unix.Sysinfo_t
+	var files unix.Rlimit
+	if unix.Sysinfo(&machine) == nil && unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
+		c.public, c.private = affordable(machine.Totalram*uint64(machine.Unit), files.Cur)
+	}
+	return c
+}
+
+// affordable returns the shares of one address, for the machine's memory in bytes and the proxy's limit of open files.
+//
+// A private address belongs to another proxy or to a container, and may use a quarter of the memory. A public one may be an office or a
+// mobile carrier, but also an attacker. It gets an eighth of the memory, and leaves half of the files to others.
+func affordable(memory, files uint64) (public, private int) {
+	return int(min(memory/8/requestMemory, files/2)), int(memory / 4 / requestMemory)
 }
 
 // Track implements http.Server.ConnState. It closes new connections from a client that has too many.
@@ -102,7 +121,7 @@ func (c *Counter) connect(client netip.Addr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.all++
-	return count(c.open, client, 1) <= limitFor(client, maxConnections)
+	return c.admit(overlimit.HTTPConnections, client, count(c.open, client, 1), minConnections)
 }
 
 // Disconnect ends the count of a connection.
@@ -117,7 +136,16 @@ func (c *Counter) Disconnect(client netip.Addr) {
 func (c *Counter) Begin(client netip.Addr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return count(c.streams, client, 1) <= limitFor(client, maxRequests)
+	return c.admit(overlimit.HTTPRequests, client, count(c.streams, client, 1), minRequests)
+}
+
+// admit reports whether a client may have n connections or requests. It counts a refusal under the name of the limit.
+func (c *Counter) admit(name string, client netip.Addr, n, least int) bool {
+	limit := c.limitFor(client, least)
+	if n > limit {
+		c.limits.Add(overlimit.Event{Limit: name, Value: limit, Client: client})
+	}
+	return n <= limit
 }
 
 // End ends the count of a request.
@@ -137,27 +165,17 @@ func count(by map[netip.Addr]int, client netip.Addr, n int) int {
 	return now
 }
 
-// limitFor returns the limit on connections or requests for an address. Private addresses belong to other proxies and to containers,
-// so they may use up to a quarter of the machine's memory.
-func limitFor(client netip.Addr, public int) int {
+// limitFor returns the limit on connections or requests for an address.
+func (c *Counter) limitFor(client netip.Addr, least int) int {
 	switch {
 	case !client.IsValid(), client.IsLoopback():
-		return int(^uint(0) >> 1)
+		return math.MaxInt
 	case client.IsPrivate(), client.IsLinkLocalUnicast():
-		return max(public, maxPrivate())
+		return max(least, c.private)
 	default:
-		return public
+		return max(least, c.public)
 	}
 }
-
-var maxPrivate = sync.OnceValue(func() int {
-	var machine unix.Sysinfo_t
-	if unix.Sysinfo(&machine) != nil {
-		return 0
-	}
-	const share = 4
-	return int(machine.Totalram * uint64(machine.Unit) / share / requestMemory)
-})
 
 // Connections returns the number of open connections.
 func (c *Counter) Connections() int {

@@ -3,13 +3,14 @@ package clients
 import (
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// maxClients is how many clients the rate limiter of a route tracks. Each takes about 100 bytes.
-const maxClients = 100_000
+// MaxClients is how many clients the rate limiter of a route tracks. Each takes about 100 bytes.
+const MaxClients = 100_000
 
 // Limiter is a per-client rate limiter. An idle client may send a burst of rate.Requests requests, and after that one request
 // every rate.Per/rate.Requests.
@@ -17,7 +18,8 @@ type Limiter struct {
 	rate route.Rate
 	mu   sync.Mutex
 	// free is when each client's full burst becomes available again.
-	free map[netip.Addr]time.Time
+	free    map[netip.Addr]time.Time
+	evicted atomic.Uint64
 }
 
 // NewLimiter returns a Limiter for a rate.
@@ -42,7 +44,7 @@ func (l *Limiter) Count(client netip.Addr, now time.Time, add bool) time.Duratio
 		return wait
 	}
 	if add {
-		if len(l.free) >= maxClients {
+		if len(l.free) >= MaxClients {
 			l.clean(now)
 		}
 		l.free[client] = free.Add(share)
@@ -58,12 +60,16 @@ func (l *Limiter) clean(now time.Time) {
 		}
 	}
 	for c := range l.free {
-		if len(l.free) < maxClients/2 {
+		if len(l.free) < MaxClients/2 {
 			break
 		}
 		delete(l.free, c)
+		l.evicted.Add(1)
 	}
 }
+
+// TakeEvicted returns how many active clients were forgotten since the last call.
+func (l *Limiter) TakeEvicted() uint64 { return l.evicted.Swap(0) }
 
 // network returns the key that identifies a client: its IPv4 address, or the /64 prefix of its IPv6 address, because a client can
 // choose any address in that prefix.

@@ -40,8 +40,10 @@ type Config struct {
 	// Foreign is called for a connection that does not speak HTTP, and returns the error for its client.
 	Foreign func(to netip.AddrPort, what string) string
 	// Task returns the address of any task behind a destination, or zero if there is none.
-	Task     func(to netip.AddrPort) netip.AddrPort
-	ErrorLog *log.Logger
+	Task func(to netip.AddrPort) netip.AddrPort
+	// OverLimit is called for a connection that is closed because the caller has too many. It is optional.
+	OverLimit func(limit int)
+	ErrorLog  *log.Logger
 }
 
 // Caller has the sockets in one namespace. Only Dial, Probe and Blocked may be called concurrently.
@@ -130,6 +132,9 @@ func (c *Caller) accept(l *net.TCPListener) {
 		case err != nil: // too many files are open, for example
 			<-time.After(acceptPause)
 		case c.open.Add(1) > c.limit:
+			if c.cfg.OverLimit != nil {
+				c.cfg.OverLimit(int(c.limit))
+			}
 			c.drop(conn)
 		default:
 			go c.serve(conn)

@@ -4,9 +4,13 @@
 package stall
 
 import (
+	"errors"
 	"io"
 	"net/http"
+	"os"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -24,6 +28,7 @@ const (
 type Watch struct {
 	response http.ResponseWriter
 	timer    *time.Timer
+	stalled  atomic.Bool
 
 	mu      sync.Mutex
 	writing time.Time // start of the write in progress, or zero
@@ -52,6 +57,16 @@ func (w *Watch) End(protocol int) {
 		_ = http.NewResponseController(w.response).SetWriteDeadline(time.Now().Add(Time))
 	}
 }
+
+// Note takes the result of a read from the client, or of a write to it.
+func (w *Watch) Note(err error) {
+	if err != nil && (errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, syscall.ETIMEDOUT)) {
+		w.stalled.Store(true)
+	}
+}
+
+// Stalled reports whether a read or a write has timed out.
+func (w *Watch) Stalled() bool { return w.stalled.Load() }
 
 // setReadDeadline sets the deadline of the request body. A transport may still read the body after the handler has returned, when
 // the HTTP/2 server would panic at this call.
@@ -93,6 +108,7 @@ func (w *Watch) check() {
 		next -= time.Since(w.writing)
 	}
 	if next <= 0 {
+		w.stalled.Store(true)
 		_ = http.NewResponseController(w.response).SetWriteDeadline(time.Unix(1, 0))
 		return
 	}
@@ -115,6 +131,7 @@ type limitedBody struct {
 func (b *limitedBody) Read(into []byte) (int, error) {
 	b.watch.setReadDeadline(time.Now().Add(b.limit))
 	n, err := b.ReadCloser.Read(into)
+	b.watch.Note(err)
 	// HTTP/2 also enforces a deadline between reads, when it is the task that is slow.
 	if err == io.EOF || b.watch.timer != nil {
 		b.watch.setReadDeadline(time.Time{})
