@@ -61,10 +61,14 @@ func TestOverflowOfAffinitiesKeepsClientsWithTheirBackends(t *testing.T) {
 		from := netip.AddrPortFrom(netip.AddrFrom4([4]byte{100, byte(64 + host>>16), byte(host >> 8), byte(host)}), port)
 		return r.underlay(udp(from.String(), nodeA+":8080", "x")).dst
 	}
+	empty, err := r.b.Overflows()
+	r.want("no overflow", err == nil && empty == Overflows{})
 	first := make([]netip.AddrPort, 2*r.b.objects.Unproven.MaxEntries())
 	for host := range first {
 		first[host] = call(host, 1)
 	}
+	full, err := r.b.Overflows()
+	r.want("the overflow to be reported", err == nil && full.Affinities == len(first)/2 && full.AffinityService == "web")
 	r.want("a warning", r.sweep().affinitiesFull)
 	for host := 0; host < len(first); host += 97 {
 		if got := call(host, 2); got != first[host] {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/dns/ebpf"
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/overlay"
@@ -30,7 +31,9 @@ type Resolver struct {
 	*dns.Server
 	// Lookups is the server's gate.
 	Lookups *lookups.Table
-	keeper  *standby.Keeper
+	// Limits counts for the server and for Lookups.
+	Limits overlimit.Counter
+	keeper *standby.Keeper
 	// stop ends the keeper, and then the server.
 	stop [2]func()
 }
@@ -39,11 +42,11 @@ type Resolver struct {
 func OpenResolver(cfg standby.Config) (*Resolver, error) {
 	r := &Resolver{}
 	table, complete := lookups.Open(lookups.Config{
-		Dir: filepath.Join(filepath.Dir(cfg.Path), "lookups"), Logger: cfg.Logger,
+		Dir: filepath.Join(filepath.Dir(cfg.Path), "lookups"), Logger: cfg.Logger, Limits: &r.Limits,
 		Search: func() []string { return dns.SystemSearch(machine.ResolvConf) },
 		Inside: func(client netip.Addr, name string) bool { return r.Lookup(client, name).Known },
 	})
-	r.Server, r.Lookups = dns.New(dns.Config{Logger: cfg.Logger, Gate: table}), table
+	r.Server, r.Lookups = dns.New(dns.Config{Logger: cfg.Logger, Gate: table, OnLimit: r.countLimit}), table
 	data, err := os.ReadFile(cfg.Path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read saved names: %w", err)
@@ -57,6 +60,10 @@ func OpenResolver(cfg standby.Config) (*Resolver, error) {
 	r.keeper = standby.New(cfg, r.names(saved))
 	r.stop = [2]func(){start(r.keeper.Run), start(func(ctx context.Context) { _ = r.Run(ctx) })} // its error is nil
 	return r, nil
+}
+
+func (r *Resolver) countLimit(name string, value int, client netip.Addr) {
+	r.Limits.Add(overlimit.Event{Limit: name, Value: value, Client: client})
 }
 
 func start(run func(context.Context)) (stop func()) {

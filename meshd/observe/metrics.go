@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -38,7 +39,7 @@ type descs struct {
 	backendConnections, backendBytes, backendFailures *metric
 	ejected, ejections                                *metric
 	handshake, sealed                                 *metric
-	drops, repairs, peers                             *metric
+	drops, overLimit, repairs, peers                  *metric
 	entries, capacity                                 *metric
 	endpoints, revision, receivedRevision, lagTime    *metric
 	answers, answerTime                               *metric
@@ -70,6 +71,8 @@ func newCollector(o *Observer, version string) *collector {
 		ejections: newCounter("service_ejections_total",
 			"Ejections of the service's backends after failures.", append(service, "failure")...),
 		drops: newCounter("dropped_packets_total", "Packets that were dropped or refused.", "part", "reason"),
+		overLimit: newCounter("over_limit_total",
+			"Packets, connections and queries that a limit of the data path or the resolver has affected.", "limit"),
 		repairs: newCounter("repairs_total",
 			"Kernel objects that were restored after another program changed them.", "part", "kind"),
 		entries:  newGauge("map_entries", "Entries in one of the data path's kernel maps.", "part", "map"),
@@ -108,6 +111,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	c.readable(s, "connections", c.tables.collect(s, c.o))
 	c.networks(s, v)
 	c.resolver(s)
+	c.limits(s)
 	c.member(s, v)
 	if c.o.Record != nil {
 		c.policy.collect(s, c.o)
@@ -280,6 +284,15 @@ func (c *collector) resolver(s sink) {
 	s.count(c.descs.drops, stats.Shed, "resolver", "share")
 	for _, l := range stats.Latency {
 		s.histogram(c.descs.answerTime, histogram.Snapshot{Count: l.Count, Sum: l.Sum, Buckets: l.Buckets}, l.Source)
+	}
+}
+
+func (c *collector) limits(s sink) {
+	if c.o.Limits == nil {
+		return
+	}
+	for limit, n := range overlimit.Totals(c.o.Limits(), false) {
+		s.count(c.descs.overLimit, n, limit)
 	}
 }
 

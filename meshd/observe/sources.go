@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/internal/conntable"
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/observe/connections"
@@ -46,6 +47,8 @@ type Sources struct {
 	Maps func() ([]MapFill, error)
 	// Tables returns how full the tables of connections are, by part. It is optional.
 	Tables func() (map[string]conntable.Status, error)
+	// Limits returns the other limits that have taken effect, except for those of the HTTP proxy. It is optional.
+	Limits func() []overlimit.Status
 	// Proxy returns the metrics of the node's HTTP proxy as text, or an error that matches os.ErrNotExist if there is none. It is optional.
 	Proxy func(context.Context) ([]byte, error)
 	// Samples returns the requests that the proxy has seen in the last minute. It is optional.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -132,6 +133,17 @@ func (c *Client) Drops() map[string]uint64 {
 	}
 	r, _ := c.relay.call(nil) // Watch reports a relay that has failed
 	return r.Drops
+}
+
+// OverLimit returns how many packets the relay has dropped because of Limit, and the last sender if it is known.
+func (c *Client) OverLimit() (dropped uint64, sender netip.Addr, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.relay.running() {
+		return 0, netip.Addr{}, nil
+	}
+	r, err := c.relay.call(nil)
+	return r.Drops[dropLimit], r.Limited, err
 }
 
 // Watch implements overlay.Relay. It reports at most one end per second, in case relays end as soon as they start.

@@ -37,6 +37,8 @@ type relay struct {
 
 	mu      sync.Mutex
 	dropped map[string]uint64
+	// limited is the last sender that has exceeded Limit.
+	limited netip.Addr
 }
 
 func newRelay(out output) *relay {
@@ -56,6 +58,18 @@ func (r *relay) drop(reason string, packets int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.dropped[reason] += uint64(packets)
+}
+
+func (r *relay) noteLimited(sender netip.Addr) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.limited = sender
+}
+
+func (r *relay) lastLimited() netip.Addr {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.limited
 }
 
 func (r *relay) drops() map[string]uint64 {
@@ -130,6 +144,7 @@ func (r *relay) admit(s *sender, g *segment, p *packet, own netip.Addr, receiver
 		r.drop(dropForged, 1)
 	case !s.charge(p, receivers):
 		r.drop(dropLimit, 1)
+		r.noteLimited(own)
 	case !s.fragments.follow(p):
 		r.drop(dropLost, 1)
 	default:

@@ -140,6 +140,9 @@ func TestLimitCountsCopiesOfEachContainer(t *testing.T) {
 		if got := c.relays[0].drops()[dropLimit]; got != 70 {
 			t.Errorf("%d drops were counted, want 70", got)
 		}
+		if got := c.relays[0].lastLimited(); got != addr4(0) {
+			t.Errorf("the last sender over the limit is %s, want %s", got, addr4(0))
+		}
 		clear(c.got)
 		for range 100 { // from a node that has no limit
 			c.relays[1].fromTunnel(split(member{vni, addr4(6)}, 0, udp(addr4(6), group4, 1, 8), 1400)[0])

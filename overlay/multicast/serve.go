@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"net/netip"
 	"os"
 	"sync"
 
@@ -25,7 +26,9 @@ const listenerFD = 3
 // response answers a state, or null, which changes nothing. Both are JSON.
 type response struct {
 	Drops map[string]uint64
-	Error string
+	// Limited is the last sender that has exceeded Limit, or zero.
+	Limited netip.Addr `json:",omitzero"`
+	Error   string
 }
 
 // server connects a relay to the devices and to meshd. Its goroutines end with the process.
@@ -105,7 +108,7 @@ func (s *server) respond(next *state) (r response) {
 			r.Error = err.Error()
 		}
 	}
-	r.Drops = s.drops()
+	r.Drops, r.Limited = s.drops(), s.lastLimited()
 	return r
 }
 

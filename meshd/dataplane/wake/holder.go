@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/plan"
@@ -23,6 +24,9 @@ const (
 // Holder keeps the SYNs of connections that have no backend, and repeats them until one accepts. So the task sees the real client, and
 // if meshd restarts, the client's retransmissions take over.
 type Holder struct {
+	// Limits counts the SYNs for which there was no room.
+	Limits overlimit.Counter
+
 	wake func(serviceID, cause string)
 	log  *slog.Logger
 
@@ -81,6 +85,8 @@ func (h *Holder) Hold(syn ebpf.SYN) {
 	case h.counts[at.Service] < maxHeld:
 		h.counts[at.Service]++
 		h.held[id] = &connection{syn, at.Service, time.Now().Add(at.Wait), firstRetry, time.AfterFunc(0, func() { h.attend(id) })}
+	default:
+		h.Limits.Add(overlimit.Event{Limit: overlimit.HeldConnections, Value: maxHeld, Service: at.Service})
 	}
 }
 

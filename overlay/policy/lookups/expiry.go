@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -82,18 +83,30 @@ func (t *Table) makeRoom(k *task, needed int) error {
 	}
 	t.mu.Lock()
 	k.trimmed = time.Now()
-	k.trim(needed, uses)
+	t.countLost(k, k.trim(needed, uses))
 	t.mu.Unlock()
 	return t.setFilter()
 }
 
+// countLost counts entries that a task needs, but for which it has no room. The caller holds t.kernel.
+func (t *Table) countLost(k *task, entries int) {
+	e := overlimit.Event{Limit: overlimit.PolicyAddresses, Value: maxEntries}
+	if len(k.Clients) > 0 {
+		e.Client = k.Clients[0]
+	}
+	t.cfg.Limits.AddN(e, uint64(entries))
+}
+
 // trim frees a quarter of the task's table, or more if that is needed. Entries without a rule go first, and replaced ones before others.
-func (k *task) trim(needed int, uses map[use]bool) {
+// It returns how many current entries with a rule it has removed.
+func (k *task) trim(needed int, uses map[use]bool) (lost int) {
 	keep := maxEntries - max(needed, maxEntries/4)
 	k.remove(keep, uses, func(e entry) bool { return e.Replaced && !k.hasRuleFor(e.Name) })
 	k.remove(keep, uses, func(e entry) bool { return !k.hasRuleFor(e.Name) })
 	k.remove(keep, uses, func(e entry) bool { return e.Replaced })
+	before := len(k.Entries)
 	k.remove(keep, uses, func(entry) bool { return true })
+	return before - len(k.Entries)
 }
 
 // remove deletes the oldest entries that match, until keep entries are left. Each grant with a connection keeps its newest entry.

@@ -172,6 +172,7 @@ func (t *Table) grant(ctx context.Context, k *task, a answer) error {
 			return err
 		}
 		if missing, room = add(); !room {
+			t.countLost(k, len(a.facts))
 			return errFull
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -32,6 +33,8 @@ type Config struct {
 	Search func() []string
 	// Inside reports whether a name is on one of a client's networks.
 	Inside func(client netip.Addr, name string) bool
+	// Limits counts the addresses for which a task had no room. It is optional.
+	Limits *overlimit.Counter
 	Logger *slog.Logger
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -287,5 +288,23 @@ func BenchmarkLookupWithoutPolicy(b *testing.B) {
 				table.Resolved(b.Context(), client, fmt.Sprint(i%count, ".test"), 1, []netip.Addr{client}, nil, time.Minute)
 			}
 		})
+	}
+}
+
+func TestLossOfNeededAddressesIsCounted(t *testing.T) {
+	for label, want := range map[string]bool{"*.a.test:443": true, "outside": false} {
+		n := newNode(t)
+		n.cfg.Limits = new(overlimit.Counter)
+		n.allow(label)
+		for i := range 6 {
+			var addrs []string
+			for j := range 400 {
+				addrs = append(addrs, fmt.Sprintf("2001:db8::%x:%x", i+1, j+1))
+			}
+			n.must(n.resolve(fmt.Sprintf("host%d.a.test", i), addrs...))
+		}
+		if got := n.cfg.Limits.Read(); (len(got) == 1 && got[0].Problem && got[0].Client.IsValid()) != want {
+			t.Errorf("%s: got %+v, want a problem with the client: %t", label, got, want)
+		}
 	}
 }
