@@ -48,12 +48,14 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/internal/conntable"
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/api"
@@ -137,6 +139,7 @@ type Daemon struct {
 	users    *users.Port
 	waker    *wake.Waker
 	held     *wake.Holder
+	limits   *dataplane.KernelLimits
 
 	credentials *credentials.Helpers
 }
@@ -280,6 +283,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			View: d.data.Snapshot, Member: d.Observe, Sockets: observe.Sockets, Overlap: d.data.Overlap,
 			Maps: func() ([]observe.MapFill, error) { return dataplane.MapFills(d.overlay, d.edge) }, Proxy: d.proxy.Metrics,
 			Tables:     func() (map[string]conntable.Status, error) { return dataplane.ConnectionTables(d.edge, d.policy) },
+			Limits:     d.readLimits,
 			UserChains: path.UserChains,
 			EngineDirs: engine.EngineDirs,
 			Inside:     d.data.Inside,
@@ -336,6 +340,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 		return path, err
 	}
 	d.overlay, d.edge, d.policy, path = kernel.Overlay, kernel.Balancer, kernel.Policy, kernel.Path
+	d.limits = kernel.Limits
 	if err := d.resolver.AnswerInKernel(d.overlay, path); err != nil {
 		d.log.Warn("the kernel answers no DNS queries, the resolver answers all", "error", err)
 	}
@@ -445,11 +450,16 @@ func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
 			Intruders: n.Agent.Intruders, ReplacedDirectories: n.Agent.ReplacedDirectories,
 			Largest: d.runner.Largest,
 			View:    d.data.View, Traffic: d.edge.Traffic, Lookups: d.resolver.Forwarded,
-			Responses: d.answers.Attempts, Shortages: d.recorder.Shortages,
+			Responses: d.answers.Attempts, Shortages: d.recorder.Shortages, Limits: d.readLimits,
 			Checkup: func() []report.Finding { return selftest.Checkup(d.Examiner, n) },
 			Stamp:   func() string { return selftest.Stamp(d.Examiner) },
 		}, n.Agent, n.Client, d.log)
 	}
+}
+
+// readLimits returns the limits of all parts that have taken effect. The HTTP proxy reports its own.
+func (d *Daemon) readLimits() []overlimit.Status {
+	return slices.Concat(d.limits.Read(), d.resolver.Limits.Read(), d.held.Limits.Read())
 }
 
 // machineChanged is called when the machine's addresses or resolvers may have changed.

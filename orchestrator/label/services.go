@@ -81,7 +81,7 @@ var (
 		"Balances and measures each request that other services send to these ports.")
 	Affinity = balancing.declare("mesh.lb.affinity", "=10m", Label{Parser: "plan"},
 		"Each node keeps a client on one task until it has not connected for this long. "+
-			"Beyond 65,536 clients, it chooses by their addresses and logs a warning.")
+			"Beyond 65,536 clients, it chooses by their addresses and reports a problem.")
 	Locality = balancing.declare("mesh.lb.locality", "=node", Label{Check: checkLocality},
 		"Prefers tasks on the node where a connection starts or enters. `node.labels.zone` prefers nodes with the same value of that label.")
 	Eject = balancing.declare("mesh.lb.eject", "=5/30s", Label{Parser: "plan", spelling: &spelling{off: "off", amount: true}},

@@ -134,6 +134,7 @@ const (
 	TableFilling       ConditionType = "table_filling"       // the table of connections of the part Name, whose limit is Total
 	TableFull          ConditionType = "table_full"          // the same table has refused a connection
 	TableNoMemory      ConditionType = "table_no_memory"     // such a table lacked memory; Total is meshd's limit in bytes, or zero
+	LimitReached       ConditionType = "limit_reached"       // the limit Name with the value Total; Error names a service or a client
 	NetworkBehind      ConditionType = "network_behind"      // the networks in Name
 	RenewalOverdue     ConditionType = "renewal_overdue"     // the node's certificate Expires
 	NodeCloned         ConditionType = "node_cloned"         // a copy of the machine runs at the address Name

@@ -42,6 +42,9 @@ const (
 	// TableNoMemory means that new connections have failed on a node because the kernel had no memory for a connection table.
 	// Remedy: Raise or remove the memory limit of meshd's unit, or free memory on that node.
 	TableNoMemory = string(store.TableNoMemory)
+	// LimitReached means that a node has refused, dropped or forgotten something because of a limit in its data path, resolver or proxy.
+	// Remedy: Follow the advice of the problem, which names the limit and the service or client.
+	LimitReached = string(store.LimitReached)
 )
 
 // HTTPS certificates: see docs/certificates.md.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
@@ -27,6 +28,7 @@ func TestProblemsOpenOutlastRestartsAndClose(t *testing.T) {
 		store.TableFilling:       func(m *machine) { m.table.Connections, m.table.Limit = 71, 100 },
 		store.TableFull:          func(m *machine) { m.table.RefusedAt = time.Now().Add(time.Hour) },
 		store.TableNoMemory:      func(m *machine) { m.table.NoMemoryAt = time.Now().Add(time.Hour) },
+		store.LimitReached:       func(m *machine) { m.limits = reached(overlimit.DNSForwards) },
 		store.NetworkBehind:      func(m *machine) { m.behind = map[string]uint64{"back": 7} },
 		store.RenewalOverdue:     func(m *machine) { m.renewAt = time.Now().Add(-31 * time.Minute) },
 		store.RouteFails:         requests(0, 110),

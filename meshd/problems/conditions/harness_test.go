@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/internal/conntable"
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
@@ -37,6 +38,7 @@ type machine struct {
 	free, inodes           uint64
 	engine, proxy, manager error
 	pid, entries, calls    int
+	limits, proxyLimits    []overlimit.Status
 	table                  conntable.Status
 	traffic                web.Traffic
 	overdue                []web.Overdue
@@ -114,8 +116,11 @@ func (c *cluster) restart() {
 		},
 		Vitals: func(context.Context, bool) (web.Vitals, error) {
 			m := c.get()
-			return web.Vitals{PID: m.pid, Traffic: []web.Traffic{m.traffic}, Overdue: m.overdue, Faults: m.faults, Taken: m.taken}, m.proxy
+			return web.Vitals{
+				PID: m.pid, Traffic: []web.Traffic{m.traffic}, Overdue: m.overdue, Faults: m.faults, Taken: m.taken, Limits: m.proxyLimits,
+			}, m.proxy
 		},
+		Limits:  func() []overlimit.Status { return slices.Clone(c.get().limits) },
 		Checkup: func() []report.Finding { return c.get().findings },
 		Lookups: func() (int64, int64) { return c.get().lookups, c.get().failedLookups },
 		View: func() agent.View {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/internal/conntable"
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
@@ -69,6 +70,8 @@ type Sources struct {
 	Responses func() map[ipvs.Key]attempts.Counts
 	// Shortages returns what tasks have lacked since the previous call. It is optional.
 	Shortages func() map[string]recorder.Shortages
+	// Limits returns the limits of the daemon that have taken effect. It is optional.
+	Limits func() []overlimit.Status
 	// Lookups returns the counters of the resolver, and Checkup runs the cheap checks of the doctor.
 	Lookups func() (total, failed int64)
 	Checkup func() []report.Finding
@@ -114,7 +117,7 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 		m.proxy.ways, m.balanced = resumeWays(ofProxy, store.RouteFails), resumeWays(stored, store.ConnectionsFail)
 		m.answered = resumeWays(m.had(store.RouteFails), store.RouteFails)
 		maps.DeleteFunc(m.answered, func(k wayKey, _ *way) bool { return m.proxy.ways[k] != nil })
-		m.inherited = m.had(store.NodeCloned, store.NetworkBehind, store.MapFilling)
+		m.inherited = append(m.had(store.NodeCloned, store.NetworkBehind, store.MapFilling), m.hadLimits(false)...)
 	}
 	m.found = nil
 	m.lookAtAPI(ctx)
@@ -129,6 +132,7 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 	m.lookAtNetworks()
 	m.lookAtMaps()
 	m.lookAtTables()
+	m.lookAtLimits()
 	if m.Machine != nil {
 		m.add(m.Machine(ctx)...)
 	}

@@ -30,6 +30,7 @@ func (m *monitor) lookAtProxy(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	routes, unsettled := p.ways.conditions(), m.had(store.CertificateExpires, store.CertificateMissing, store.CallsFail, store.PortTaken)
+	unsettled = append(unsettled, m.hadLimits(true)...)
 	vitals, err := m.Vitals(ctx, len(routes) > 0)
 	if err != nil {
 		p.counting = p.counting || errors.Is(err, os.ErrNotExist)
@@ -40,6 +41,7 @@ func (m *monitor) lookAtProxy(ctx context.Context) {
 		return
 	}
 	m.add(p.update(vitals)...)
+	m.addLimits(vitals.Limits)
 	for _, port := range slices.Sorted(maps.Keys(vitals.Taken)) {
 		m.add(store.Condition{Type: store.PortTaken, Name: vitals.Taken[port], Count: int64(port)})
 	}

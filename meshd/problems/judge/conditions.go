@@ -128,6 +128,9 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 	case store.TableNoMemory:
 		f.Check, f.Item, f.Severity, f.For = "connections", "memory", store.SeverityError, 0
 		f.Cause, f.Advice = explainNoMemory(node, is.Total)
+	case store.LimitReached:
+		f.Check, f.Item, f.For = "limit", is.Name, 0
+		f.Cause, f.Advice = explainLimit(node, is)
 	case store.NetworkBehind:
 		f.Check, f.Severity, f.Cause = "data plane", store.SeverityError, fmt.Sprintf("node %s does not apply the changes of network %s", node, is.Name)
 		f.Advice = "its connections may go to tasks that have ended. On " + node + ", `meshctl net check` shows what is wrong"
