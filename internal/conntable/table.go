@@ -43,8 +43,8 @@ func (c *Counts) Occupied() int {
 type Table struct {
 	Limit                Limit
 	Occupancy, Admission *ebpf.Map
-	// NoMemory is nil while the programs are those of a release without that map.
-	NoMemory *ebpf.Map
+	// NoMemory and Evictions are nil while the programs are those of a release without these maps.
+	NoMemory, Evictions *ebpf.Map
 	// StaleAt is needed only for a Schedule.
 	StaleAt *ebpf.Map
 }
@@ -75,6 +75,8 @@ type Status struct {
 	RefusedAt time.Time
 	// NoMemoryAt is the last time that the kernel had no memory for a new connection, or zero.
 	NoMemoryAt time.Time
+	// Evicted counts the UDP flows that had to leave before they had expired.
+	Evicted uint64
 }
 
 // Status returns how full the table is, without reading it.
@@ -91,8 +93,11 @@ func (t Table) Status() (Status, error) {
 	if s.Refused > 0 {
 		s.RefusedAt = timeOf(admission.RefusedAt)
 	}
-	if t.NoMemory == nil {
+	if t.NoMemory == nil || t.Evictions == nil {
 		return s, nil
+	}
+	if err := t.Evictions.Lookup(uint32(0), &s.Evicted); err != nil {
+		return Status{}, fmt.Errorf("read number of evictions: %w", err)
 	}
 	var at uint32
 	if err := t.NoMemory.Lookup(uint32(0), &at); err != nil {

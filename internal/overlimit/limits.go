@@ -10,6 +10,8 @@ const (
 	Multicast       = "multicast"
 	PolicyAddresses = "policy_addresses"
 	SourcePorts     = "source_ports"
+	UDPFlows        = "udp_flows"
+	UDPSessions     = "udp_sessions"
 
 	DNSBacklog     = "dns_backlog"
 	DNSConnections = "dns_connections"
@@ -75,6 +77,11 @@ var descriptions = map[string]Description{
 	SourcePorts: {
 		often, "dropped new connections for which it found no free source port or no memory",
 		"let the clients reuse their connections, or run more tasks",
+	},
+	UDPFlows: {},
+	UDPSessions: {
+		often, "forgotten UDP flows for lack of room, so their clients may have moved to another task",
+		"remove mesh.lb from the service, so that a hash chooses the task, or restart meshd with a higher --max-connections",
 	},
 
 	DNSBacklog:     {1, "dropped DNS queries of a container that sends them faster than they are answered", fewerQueries},

@@ -24,6 +24,7 @@ const (
 	balanceMapDialled             = "dialled"
 	balanceMapDrops               = "drops"
 	balanceMapEntered             = "entered"
+	balanceMapEvictions           = "evictions"
 	balanceMapFlows               = "flows"
 	balanceMapFormer              = "former"
 	balanceMapFragmentHand        = "fragment_hand"
@@ -127,6 +128,7 @@ type balanceMapSpecs struct {
 	Dialled        *ebpf.MapSpec `ebpf:"dialled"`
 	Drops          *ebpf.MapSpec `ebpf:"drops"`
 	Entered        *ebpf.MapSpec `ebpf:"entered"`
+	Evictions      *ebpf.MapSpec `ebpf:"evictions"`
 	Flows          *ebpf.MapSpec `ebpf:"flows"`
 	Former         *ebpf.MapSpec `ebpf:"former"`
 	FragmentHand   *ebpf.MapSpec `ebpf:"fragment_hand"`
@@ -200,6 +202,7 @@ type balanceMaps struct {
 	Dialled        *ebpf.Map `ebpf:"dialled"`
 	Drops          *ebpf.Map `ebpf:"drops"`
 	Entered        *ebpf.Map `ebpf:"entered"`
+	Evictions      *ebpf.Map `ebpf:"evictions"`
 	Flows          *ebpf.Map `ebpf:"flows"`
 	Former         *ebpf.Map `ebpf:"former"`
 	FragmentHand   *ebpf.Map `ebpf:"fragment_hand"`
@@ -246,6 +249,7 @@ func (m *balanceMaps) Close() error {
 		m.Dialled,
 		m.Drops,
 		m.Entered,
+		m.Evictions,
 		m.Flows,
 		m.Former,
 		m.FragmentHand,

@@ -252,6 +252,18 @@ func TestQuietTableIsNotSwept(t *testing.T) {
 	p.a.want("the need after a probe of the window", c.send(byServer, ack, "") && watches())
 }
 
+func TestEvictedFlowsAreCounted(t *testing.T) {
+	p := newPair(t)
+	const clients = 2 * modelLimit
+	for host := range clients {
+		p.conn(toLocalTask, host, 1).carry(byClient, frame{proto: 17, payload: []byte("x")})
+	}
+	table, err := p.a.b.Table()
+	if kept := len(p.a.entries()) / entriesPerConnection; err != nil || table.Evicted == 0 || int(table.Evicted) != clients-kept {
+		t.Errorf("%d of %d flows are left, and the table says %+v, %v", kept, clients, table, err)
+	}
+}
+
 func TestMissingBackendTakesNoRoom(t *testing.T) {
 	p := newPair(t)
 	p.fill(toVIP, 1)

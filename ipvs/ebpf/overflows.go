@@ -19,6 +19,8 @@ type Overflows struct {
 	Affinities int
 	// AffinityService is then the name of the service with the longest affinity.
 	AffinityService string
+	// Unhashed is the name of a service with a published UDP port whose sessions move if their flows are evicted, or empty if there is none.
+	Unhashed string
 }
 
 // Overflows returns the limits that have taken effect. Unlike Stats, it takes only a few system calls.
@@ -37,6 +39,9 @@ func (b *Balancer) Overflows() (Overflows, error) {
 	for _, s := range b.held.state.Services {
 		if s.Affinity > longest.Affinity {
 			longest = s
+		}
+		if s.Published() && s.Protocol == ipvs.UDP && s.Algorithm != ipvs.Maglev && s.Affinity == 0 && len(s.Backends) > 1 {
+			out.Unhashed = b.names[s.Key]
 		}
 	}
 	for _, m := range []*ebpf.Map{b.objects.Affinities, b.objects.Unproven} {

@@ -155,6 +155,8 @@ type ConnectionTable struct {
 	RefusedAt time.Time
 	// NoMemoryAt is the last time that the kernel had no memory for a new connection, or zero.
 	NoMemoryAt time.Time
+	// Evicted counts the UDP flows that had to leave before they had expired.
+	Evicted uint64
 }
 
 // Table returns how full the table of connections is.

@@ -85,7 +85,8 @@ func (b *Balancer) connections() conntable.Table {
 func (b *Balancer) connectionsLocked() conntable.Table {
 	return conntable.Table{
 		Limit:     conntable.Limit(b.config.Connections),
-		Occupancy: b.objects.Occupancy, Admission: b.objects.Admission, NoMemory: b.objects.NoMemory, StaleAt: b.objects.StaleAt,
+		Occupancy: b.objects.Occupancy, Admission: b.objects.Admission,
+		NoMemory: b.objects.NoMemory, Evictions: b.objects.Evictions, StaleAt: b.objects.StaleAt,
 	}
 }
 

@@ -96,7 +96,7 @@ func (cfg KernelConfig) open(driver overlay.Driver, why string) (Kernel, error) 
 			cfg.Overlay.Logger.Warn("cannot remove the network policy of the former data path", "error", err)
 		}
 	}
-	return Kernel{o, b, p, path, &KernelLimits{balancer: b, relay: relay}}, nil
+	return Kernel{o, b, p, path, &KernelLimits{balancer: b, policy: p, relay: relay}}, nil
 }
 
 // log logs the data path and what it lacks.

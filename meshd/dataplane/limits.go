@@ -9,6 +9,7 @@ import (
 // KernelLimits follows the counters of the load balancer and the multicast relay, which outlive the daemon.
 type KernelLimits struct {
 	balancer *Balancer
+	policy   *Policy
 	relay    *multicast.Client
 	counter  overlimit.Counter
 }
@@ -22,11 +23,18 @@ func (l *KernelLimits) Read() []overlimit.Status {
 	if !ok {
 		return l.counter.Read()
 	}
-	if o, err := b.Overflows(); err == nil {
+	o, err := b.Overflows()
+	if err == nil {
 		l.counter.Follow(overlimit.Event{Limit: overlimit.Fragments}, o.Fragments)
 		l.counter.Follow(overlimit.Event{Limit: overlimit.SourcePorts}, o.NoEntry)
 		if o.Affinities > 0 {
 			l.counter.Add(overlimit.Event{Limit: overlimit.Affinities, Value: o.Affinities, Service: o.AffinityService})
+		}
+	}
+	if tables, err := ConnectionTables(l.balancer, l.policy); err == nil {
+		l.counter.Follow(overlimit.Event{Limit: overlimit.UDPFlows}, tables["balancer"].Evicted+tables["policy"].Evicted)
+		if o.Unhashed != "" {
+			l.counter.Follow(overlimit.Event{Limit: overlimit.UDPSessions, Service: o.Unhashed}, tables["balancer"].Evicted)
 		}
 	}
 	return l.counter.Read()

@@ -18,6 +18,7 @@ import (
 const (
 	policyMapAdmission           = "admission"
 	policyMapEvents              = "events"
+	policyMapEvictions           = "evictions"
 	policyMapFlows               = "flows"
 	policyMapFragmentHand        = "fragment_hand"
 	policyMapFragmentRing        = "fragment_ring"
@@ -100,6 +101,7 @@ type policyProgramSpecs struct {
 type policyMapSpecs struct {
 	Admission      *ebpf.MapSpec `ebpf:"admission"`
 	Events         *ebpf.MapSpec `ebpf:"events"`
+	Evictions      *ebpf.MapSpec `ebpf:"evictions"`
 	Flows          *ebpf.MapSpec `ebpf:"flows"`
 	FragmentHand   *ebpf.MapSpec `ebpf:"fragment_hand"`
 	FragmentRing   *ebpf.MapSpec `ebpf:"fragment_ring"`
@@ -156,6 +158,7 @@ func (o *policyObjects) Close() error {
 type policyMaps struct {
 	Admission      *ebpf.Map `ebpf:"admission"`
 	Events         *ebpf.Map `ebpf:"events"`
+	Evictions      *ebpf.Map `ebpf:"evictions"`
 	Flows          *ebpf.Map `ebpf:"flows"`
 	FragmentHand   *ebpf.Map `ebpf:"fragment_hand"`
 	FragmentRing   *ebpf.Map `ebpf:"fragment_ring"`
@@ -183,6 +186,7 @@ func (m *policyMaps) Close() error {
 	return _PolicyClose(
 		m.Admission,
 		m.Events,
+		m.Evictions,
 		m.Flows,
 		m.FragmentHand,
 		m.FragmentRing,

@@ -94,7 +94,9 @@ func expired(k flowKey, v flow, now uint32) bool {
 // Table returns how full the table of connections is, or zero if there is no policy. Any goroutine may call it.
 func (f *Filter) Table() (conntable.Status, error) {
 	t := conntable.Table{Limit: f.limit}
-	wanted := map[string]**ebpf.Map{policyMapOccupancy: &t.Occupancy, policyMapAdmission: &t.Admission, policyMapNoMemory: &t.NoMemory}
+	wanted := map[string]**ebpf.Map{
+		policyMapOccupancy: &t.Occupancy, policyMapAdmission: &t.Admission, policyMapNoMemory: &t.NoMemory, policyMapEvictions: &t.Evictions,
+	}
 	for name, m := range wanted {
 		pinned, err := ebpf.LoadPinnedMap(filepath.Join(f.dir(), name), nil)
 		if errors.Is(err, fs.ErrNotExist) {

@@ -166,8 +166,7 @@ func folderProblems(f file) []string {
 		folder, ours := strings.CutPrefix(imported, module+"/")
 		common := []string{
 			"test/support/need", "test/support/eventually", "test/support/example", "test/support/fields", "test/support/long",
-			"test/support/memlimit",
-			"test/support/generated",
+			"test/support/memlimit", "test/support/generated", "test/support/packets",
 		}
 		if withinAny(folder, common) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue

@@ -95,6 +95,15 @@ struct {
 	PINNED;
 } stale_at SEC(".maps");
 
+/* The number of UDP flows that were evicted before they had expired. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, __u64);
+	PINNED;
+} evictions SEC(".maps");
+
 struct {
 	__uint(type, BPF_MAP_TYPE_QUEUE);
 	__uint(max_entries, 32768);
@@ -190,6 +199,14 @@ static __always_inline int push(struct admission *a, struct queued *q)
 	return 0;
 }
 
+static __always_inline void count_eviction(const struct flow_key *k, const struct flow *f)
+{
+	__u64 *count = k->proto == IPPROTO_UDP && (__s32)(now() - f->seen) <= IDLE_SECONDS ? only_entry(&evictions) : NULL;
+
+	if (count)
+		__sync_fetch_and_add(count, 1);
+}
+
 /* advance_queue takes the oldest connection out of the queue. It reports whether that one must be evicted. */
 __noinline int advance_queue(__u32 spare)
 {
@@ -207,7 +224,10 @@ __noinline int advance_queue(__u32 spare)
 	f = bpf_map_lookup_elem(&flows, &s->oldest.key);
 	if (!f || f->tracking.account != s->oldest.account)
 		return 0; /* it has left the queue, or this is a later connection with the same ports */
-	return !spare || !is_in_use(f) || push(a, &s->oldest);
+	if (spare && is_in_use(f) && !push(a, &s->oldest))
+		return 0;
+	count_eviction(&s->oldest.key, f);
+	return 1;
 }
 
 /* enqueue puts k into the queue, and returns its account, which has a random ticket instead of a client. */
