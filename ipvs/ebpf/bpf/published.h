@@ -117,6 +117,8 @@ static __always_inline __u32 note_of(const struct scratch *s, const struct flow 
 {
 	if (!(f->flags & FLOW_RETURN) || f->sport != s->p.sport)
 		return 0;
+	if (has_ipsec()) /* this node's policies must see the answers */
+		return 0;
 	if (s->p.proto == IPPROTO_TCP && !opens(&s->p) && !(f->flags & FLOW_WATCHED))
 		return 0; /* a node of an earlier version would hide the end of the connection */
 	return MESH_NOTE_RETURN | bpf_htonl(bpf_ntohs(s->p.dport));

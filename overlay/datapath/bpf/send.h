@@ -76,7 +76,7 @@ static __always_inline int to_node(struct __sk_buff *skb)
  * return_directly sends a container's answer with the source address of the node where the
  * client's connection entered. Nodes that send each other direct frames do so on links
  * where frames with foreign source addresses arrive. The answer leaves on that link only
- * if it also is the route to the client. Otherwise it is tunnelled to the entry node.
+ * if it also is the route to the client, and no IPsec policy may apply. Otherwise it is tunnelled to the entry node.
  */
 static __always_inline int return_directly(struct __sk_buff *skb, const struct packet *p)
 {
@@ -84,7 +84,7 @@ static __always_inline int return_directly(struct __sk_buff *skb, const struct p
 	__u32 *link = switched(SWITCH_DIRECT) ? bpf_map_lookup_elem(&mesh_direct, &entry) : NULL;
 	__u32 ifindex = link ? *link : 0;
 
-	if (ifindex && leaves_by(skb, p, ifindex))
+	if (ifindex && !switched(SWITCH_OUTPUT) && leaves_by(skb, p, ifindex))
 		return bpf_redirect_neigh(ifindex, NULL, 0, 0);
 	return to_node(skb);
 }

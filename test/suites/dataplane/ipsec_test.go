@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/test/support/need"
 )
 
@@ -16,11 +17,16 @@ import (
 func TestIPsecPoliciesSeeAnswers(t *testing.T) {
 	t.Parallel()
 	need.Kernel(t, need.IPsecPolicies)
-	for _, v6 := range []bool{false, true} {
-		t.Run(fmt.Sprintf("IPv6 %v", v6), func(t *testing.T) {
-			l := newLab(t)
+	for _, c := range []struct{ v6, directReturn bool }{{}, {v6: true}, {directReturn: true}} {
+		t.Run(fmt.Sprintf("IPv6 %v, direct server return %v", c.v6, c.directReturn), func(t *testing.T) {
+			l, v6 := newLab(t), c.v6
 			defer l.blame()
 			l.dual = v6
+			l.change = func(_ *node, s *ipvs.State) {
+				for i := range s.Services {
+					s.Services[i].DirectReturn = c.directReturn && s.Services[i].Published()
+				}
+			}
 			near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
 			l.settle()
 			l.serve(near.ns, taskPort)
