@@ -124,7 +124,7 @@ func (o *Overlay) Namespace(vni uint32, addr netip.Addr) (*os.File, error) {
 func (o *Overlay) Ended(vni uint32, addr netip.Addr) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	inRange := func(r Range) bool { return r.Prefix.Contains(addr) }
+	inRange := func(r Range) bool { return !r.Node.IsValid() && r.Prefix.Contains(addr) }
 	if o.state == nil || slices.ContainsFunc(o.state.network(vni).Ranges, inRange) {
 		return false
 	}

@@ -18,6 +18,7 @@ const (
 	LikelyReset
 	DoubtfulReset
 	Nothing
+	NoReply
 )
 
 // Closed reports whether the connection can carry no more data.
@@ -26,7 +27,7 @@ func (t Tracking) Closed() bool {
 }
 
 // Closing reports whether either end has sent a FIN or a reset.
-func (t Tracking) Closing() bool { return (t.Far|t.Near)&^Nothing != 0 }
+func (t Tracking) Closing() bool { return (t.Far|t.Near)&^(Nothing|NoReply) != 0 }
 
 // Part returns the part of the table in which the connection is.
 func (t Tracking) Part() Part { return Part(t.Account / clients % parts) }
@@ -34,7 +35,7 @@ func (t Tracking) Part() Part { return Part(t.Account / clients % parts) }
 // Expiring is the account for an entry that user space adds, if it will expire soon. It does not count towards the limit.
 const Expiring = uint16(Queued) * clients
 
-// Times after which a silent connection expires, in seconds. An established one never does.
+// Times after which a silent connection expires, in seconds.
 const (
 	// ResetTime is for connections that a container has reset, and TimeWait for other closed ones. Both are those of Linux.
 	ResetTime, TimeWait = 10, 60
@@ -51,6 +52,19 @@ func (t Tracking) Expired(idle int32) bool {
 		return idle > TimeWait
 	}
 	return t.Part() != Established && idle > IdleTime
+}
+
+// These times in seconds apply only to connections whose sockets nobody can check.
+const (
+	// GivenUpTime is for unacknowledged data. TCP repeats that at least every two minutes, until it gives up.
+	GivenUpTime = 15 * 60
+	// ForgottenTime is that of conntrack for established connections, and applies only under pressure.
+	ForgottenTime = 5 * 24 * 60 * 60
+)
+
+// Abandoned reports whether such a connection may be removed after so many silent seconds.
+func (t Tracking) Abandoned(idle int32, underPressure bool) bool {
+	return t.Far&Nothing != 0 && idle > GivenUpTime || underPressure && idle > ForgottenTime
 }
 
 // MayGoStale reports whether an end of an established connection may drop its socket without another packet.

@@ -125,7 +125,7 @@ func TestTableKeepsSilentConnections(t *testing.T) {
 	silent := p.conn(toLocalTask, 1, 1)
 	p.a.want("a connection", silent.open())
 	p.fill(toLocalTask, 2)
-	p.wait(100 * forgottenSeconds)
+	p.wait(100 * conntable.ForgottenTime)
 	p.a.want("it to work after 500 days in a full table", silent.say(byServer))
 }
 
@@ -168,8 +168,10 @@ func TestEntryNodeProbesUnderPressure(t *testing.T) {
 	onEachWay(t, ways[1:3], func(p pair, w way) {
 		closed, unanswered, waiting := p.conn(w, 1, 1), p.conn(w, 1, 2), p.conn(w, 1, 3)
 		p.a.want("three connections", closed.open() && unanswered.open() && waiting.open())
-		p.a.pass(1)
+		p.a.pass(10)
 		p.a.want("their last words", closed.shut(byServer) && unanswered.send(byServer, ack, "data") && waiting.shut(byClient))
+		p.a.pass(10)
+		p.a.want("an update of the window", waiting.send(byServer, ack, ""))
 		p.a.want("no probes while there is room", len(p.wait(givenUpSeconds+1).stale.kept) == 0)
 		others := p.fill(w, 2)
 		stale := p.wait(1).stale.kept
@@ -182,6 +184,22 @@ func TestEntryNodeProbesUnderPressure(t *testing.T) {
 			p.a.want("a reset", of.send(byServer, rst, ""))
 		}
 		p.a.want("room for them", p.a.counts().Occupied() == len(others)+1 && waiting.say(byServer))
+	})
+}
+
+// Nobody can list the sockets of a client behind a router.
+func TestTableExpiresWhatServersHaveGivenUp(t *testing.T) {
+	onEachWay(t, ways, func(p pair, w way) {
+		c := p.conn(w, 1, 1)
+		p.a.want("a connection", c.open())
+		last := c.segment(byServer, fin|ack, "")
+		for range 10 {
+			p.a.want("a repeated FIN to arrive", c.carry(byServer, last))
+			p.wait(120)
+		}
+		p.wait(conntable.GivenUpTime)
+		p.a.wantEmpty()
+		p.b.wantEmpty()
 	})
 }
 

@@ -187,9 +187,12 @@ func (m *model) flood() {
 	}
 }
 
-// wait lets time pass.
+// wait lets time pass. Connections speak before five days are over.
 func (m *model) wait(seconds uint32, sweep bool) {
 	for _, c := range m.list {
+		if c.silent+seconds > conntable.ForgottenTime-3600 {
+			m.exchange(c, c.openSide(m.Rand), ack, "data")
+		}
 		c.silent += seconds
 	}
 	for _, r := range []*rig{m.a, m.b} {

@@ -13,8 +13,6 @@ import (
 const (
 	// givenUpSeconds is the silence after which a backend has stopped repeating a segment. TCP does so at least every two minutes.
 	givenUpSeconds = 150
-	// forgottenSeconds is the silence after which conntrack forgets an established connection.
-	forgottenSeconds = 5 * 24 * 60 * 60
 	// maxProbes is the number of probes in one sweep.
 	maxProbes = 1 << 15
 )
@@ -29,10 +27,10 @@ func (c tracked) needsProbe(idle int32) bool {
 		return false
 	case c.Tracking.Near&conntable.Fin != 0:
 		return idle > conntable.TimeWait
-	case c.Tracking.Far&conntable.Nothing != 0, c.Flags&flowReturn != 0: // with direct server return, this node sees no repetitions
+	case c.Tracking.Far&conntable.Nothing != 0:
 		return idle > givenUpSeconds
 	}
-	return idle > forgottenSeconds
+	return idle > conntable.ForgottenTime
 }
 
 // probe returns an empty segment in the client's name. A backend without the socket responds with a reset, which closes the entries on

@@ -91,10 +91,19 @@ func (s *sweep) examine(c tracked) {
 	case c.isUnclear():
 		s.unclear, s.watching = append(s.unclear, c), true
 	case !c.key.isUDP():
-		s.watching = s.watching || c.Tracking.MayGoStale()
-		if !s.proof.Check(c.socket(), c.Tracking, idle) && s.pressed && c.needsProbe(idle) {
-			s.stale.add(c)
-		}
+		s.examineSocket(c, idle)
+	}
+}
+
+// examineSocket looks for proof that the TCP connection of a reverse entry is gone.
+func (s *sweep) examineSocket(c tracked, idle int32) {
+	s.watching = s.watching || c.Tracking.MayGoStale()
+	switch {
+	case s.proof.Check(c.socket(), c.Tracking, idle):
+	case s.pressed && c.needsProbe(idle):
+		s.stale.add(c)
+	case c.Tracking.Abandoned(idle, s.pressed && !c.fromOutside()):
+		s.expired = append(s.expired, c)
 	}
 }
 

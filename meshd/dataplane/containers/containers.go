@@ -5,10 +5,7 @@ package containers
 
 import (
 	"errors"
-	"net"
 	"net/netip"
-	"slices"
-	"strings"
 
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/link"
@@ -62,23 +59,4 @@ func (c Containers) inside(vni uint32, container netip.Addr, f func() error) (en
 	}
 	defer ns.Close()
 	return true, link.InContainer(ns, f)
-}
-
-// endsConnections reports whether all connections of an address end at sockets of the calling thread's network namespace.
-//
-// That holds if the namespace has the address, and no interfaces but those of the engine. gVisor takes the addresses for its own stack.
-// Kata, a VPN and an engine in the container pass packets on through a further interface.
-func endsConnections(container netip.Addr) bool {
-	interfaces, err := net.Interfaces()
-	isForeign := func(i net.Interface) bool {
-		return i.Flags&net.FlagUp != 0 && i.Flags&net.FlagLoopback == 0 && !strings.HasPrefix(i.Name, "eth")
-	}
-	if err != nil || slices.ContainsFunc(interfaces, isForeign) {
-		return false
-	}
-	addrs, _ := net.InterfaceAddrs() // after an error, there are none
-	return slices.ContainsFunc(addrs, func(a net.Addr) bool {
-		prefix, err := netip.ParsePrefix(a.String())
-		return err == nil && prefix.Addr() == container
-	})
 }

@@ -103,13 +103,13 @@ func testExpiry(r *rig, f family) {
 	r.age(conntable.IdleTime + 1)
 	r.want(refused, "late response", udp.back())
 	r.wantTracked(2)
-	r.age(500 * 86400)
+	r.age(100 * conntable.ForgottenTime)
 	r.wantTracked(2)
 	r.want(passed, "idle connections", p.back().tcp(ack, 1, 1), p.fromPort(1).back().tcp(ack, 1, 2))
 	r.age(10)
-	r.want(passed, "FIN for an end that does not respond", p.tcp(fin|ack, 1, 1))
-	r.age(86400)
-	r.wantTracked(2) // nothing proves that its socket is gone
+	r.want(passed, "FIN for an end that has vanished", p.tcp(fin|ack, 1, 1))
+	r.age(conntable.GivenUpTime + 1)
+	r.wantTracked(1)
 }
 
 func testEcho(r *rig, f family) {

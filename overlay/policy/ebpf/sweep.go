@@ -53,7 +53,8 @@ func (f *Filter) sweepLocked(k *kernel) (err error) {
 
 // sweep also corrects the counts. It reports whether it has left connections that may go stale.
 func (k *kernel) sweep(containers conntable.Containers) (watching bool, err error) {
-	now, dead, proof := conntable.Now(), map[flowKey]flow{}, conntable.NewProof(containers, k.table.UnderPressure())
+	now, dead, pressed := conntable.Now(), map[flowKey]flow{}, k.table.UnderPressure()
+	proof := conntable.NewProof(containers, pressed)
 	scan := func(found *conntable.Counts) error {
 		return k.flows.Each(func(key flowKey, v flow) {
 			found.Add(v.Tracking)
@@ -64,7 +65,9 @@ func (k *kernel) sweep(containers conntable.Containers) (watching bool, err erro
 				dead[key] = v
 			case key.Protocol == unix.IPPROTO_TCP:
 				watching = watching || v.Tracking.MayGoStale()
-				proof.Check(socket, v.Tracking, idle)
+				if !proof.Check(socket, v.Tracking, idle) && v.Tracking.Abandoned(idle, pressed) {
+					dead[key] = v
+				}
 			}
 		})
 	}

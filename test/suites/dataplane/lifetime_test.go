@@ -235,7 +235,7 @@ func (l *lifetimeLab) checkLive() {
 	}
 }
 
-// A task may pass its connections on, as an engine in a container or gVisor does. They have no socket in its namespace then.
+// A task may pass its connections on, as a router or an engine in a container does. They have no socket in its namespace then.
 func TestConnectionsWithoutSocketsStay(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
@@ -244,7 +244,7 @@ func TestConnectionsWithoutSocketsStay(t *testing.T) {
 	l.live(outer)
 	l.settle()
 	l.sh("ip", "netns", "exec", outer.ns, "sh", "-ec", `sysctl -qw net.ipv4.ip_forward=1
-		ip link add docker0 up type veth peer name eth0 netns $0; ip addr add 172.17.0.1/16 dev docker0
+		ip link add eth2 up type veth peer name eth0 netns $0; ip addr add 172.17.0.1/16 dev eth2
 		ip -n $0 link set eth0 up; ip -n $0 addr add 172.17.0.2/16 dev eth0; ip -n $0 route add default via 172.17.0.1`, inner)
 	l.nft(outer.ns, "add table ip t; add chain ip t c { type nat hook prerouting priority -100; }; add rule ip t c dnat to 172.17.0.2")
 	var listener *net.TCPListener

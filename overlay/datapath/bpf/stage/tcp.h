@@ -21,11 +21,13 @@ enum end {
 /* Only the FAR end has the following ones. */
 #define SENT_LIKELY_RESET 8    /* the reset counts unless the NEAR end goes on */
 #define SENT_DOUBTFUL_RESET 16 /* the reset does not count, although the NEAR end may have accepted it */
-#define SENT_NOTHING 32        /* the NEAR end may wait for an acknowledgement, and sends no packet when it gives up */
+#define SENT_NOTHING 32        /* the NEAR end waits for an acknowledgement, and sends no packet when it gives up */
+#define SENT_NO_REPLY 64       /* it may wait, too: its last segment has followed a shorter pause, or was a bare ACK */
+#define SENT_SILENCE (SENT_NOTHING | SENT_NO_REPLY)
 
 /* A reset this close to the expected sequence number is accepted, or answered by a challenge ACK (RFC 5961 3.2). */
 #define RESET_WINDOW 65536
-/* After this time without a packet, a bare ACK is no delayed one. It probes a closed window or a silent peer. */
+/* After this time without a packet, no earlier acknowledgement is still on its way, or delayed. */
 #define SETTLED_SECONDS 5
 
 static __always_inline int is_reset(const struct tracking *t)
@@ -41,7 +43,7 @@ static __always_inline int is_closed(const struct tracking *t)
 /* is_closing reports whether either end has sent a FIN or a reset. */
 static __always_inline int is_closing(const struct tracking *t)
 {
-	return (t->sent[FAR] | t->sent[NEAR]) & ~SENT_NOTHING;
+	return (t->sent[FAR] | t->sent[NEAR]) & ~SENT_SILENCE;
 }
 
 /* may_go_stale reports whether an end may drop its socket without another packet: it waits for a FIN or an acknowledgement. */
@@ -120,8 +122,10 @@ static __always_inline void note_near(struct tracking *t, const struct packet *p
 	/* Data right after a reset has only crossed it. */
 	if (t->sent[FAR] & SENT_LIKELY_RESET && (is_bare_ack(p) || idle > 0))
 		t->sent[FAR] = (t->sent[FAR] & ~SENT_LIKELY_RESET) | SENT_DOUBTFUL_RESET;
-	if (idle >= (is_bare_ack(p) ? SETTLED_SECONDS : 1))
+	if (idle >= SETTLED_SECONDS && !is_bare_ack(p))
 		t->sent[FAR] |= SENT_NOTHING;
+	else if (idle >= (is_bare_ack(p) ? SETTLED_SECONDS : 1))
+		t->sent[FAR] |= SENT_NO_REPLY;
 	note_expected(t, p);
 	note_fin(t, p, NEAR);
 }
@@ -130,8 +134,8 @@ static __always_inline void note_near(struct tracking *t, const struct packet *p
 static __always_inline void note_far(struct tracking *t, const struct packet *p, int forgeable)
 {
 	if (!(p->tcp_flags & TCP_RST)) {
-		if (t->sent[FAR] & (SENT_NOTHING | SENT_DOUBTFUL_RESET))
-			t->sent[FAR] &= ~(SENT_NOTHING | SENT_DOUBTFUL_RESET);
+		if (t->sent[FAR] & (SENT_SILENCE | SENT_DOUBTFUL_RESET))
+			t->sent[FAR] &= ~(SENT_SILENCE | SENT_DOUBTFUL_RESET);
 		note_fin(t, p, FAR);
 	} else if (!forgeable) {
 		t->sent[FAR] |= SENT_RESET;
