@@ -64,7 +64,8 @@ func TestMainJob(t *testing.T) {
 		}
 		bothRespond(t, "the virtual IP on "+m.name, m.must(t, inTask+"get -n 20 -timeout 1m -field hostname http://web:8080"))
 		m.must(t, inTask+"transfer -bytes 1000000 -timeout 5m $("+inTask+"lookup tasks.web | sed 's|.*|http://&:8080|')")
-		bothRespond(t, "the published port on "+m.name+" itself", m.must(t, sample+" get -n 20 -timeout 1m -field hostname http://127.0.0.1:8080"))
+		responses := m.must(t, sample+" get -n 20 -timeout 1m -field hostname http://127.0.0.1:8080")
+		bothRespond(t, "the published port on "+m.name+" itself", responses)
 		var names []string
 		for range 20 {
 			names = append(names, callFromOutside(t, client, m.addr+":8080"))

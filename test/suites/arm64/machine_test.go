@@ -92,7 +92,8 @@ func (m *machine) boot() error {
 	if err != nil {
 		return err
 	}
-	systemd := strings.Fields("unshare --pid --fork --mount-proc --propagation=shared /lib/systemd/systemd --unit=basic.target --show-status=no")
+	systemd := strings.Fields("unshare --pid --fork --mount-proc --propagation=shared " +
+		"/lib/systemd/systemd --unit=basic.target --show-status=no")
 	if _, err := m.Start(systemd, []string{"container=other"}, io.Discard, nil); err != nil {
 		return err
 	}

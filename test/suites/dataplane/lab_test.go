@@ -184,7 +184,8 @@ func (l *lab) task(n *node) *task {
 func (l *lab) taskOn(n *node, user bool) *task {
 	l.t.Helper()
 	i := byte(l.retired + len(l.tasks) + 2)
-	c := &task{ns: l.namespaceOn(n.guest, "c"), node: n, mesh: netip.AddrFrom4([4]byte{10, 255, 0, i}), user: netip.AddrFrom4([4]byte{10, 0, 1, i})}
+	meshAddr, userAddr := netip.AddrFrom4([4]byte{10, 255, 0, i}), netip.AddrFrom4([4]byte{10, 0, 1, i})
+	c := &task{ns: l.namespaceOn(n.guest, "c"), node: n, mesh: meshAddr, user: userAddr}
 	mesh := []netip.Prefix{netip.PrefixFrom(c.mesh, 16)}
 	if l.dual {
 		c.six = netip.AddrFrom16([16]byte{0xfd, 15: i})

@@ -69,7 +69,8 @@ func TestTableAgainstConntrack(t *testing.T) {
 		l.check(err)
 		entry, backend := l.occupied(l.nodes[0]), l.occupied(l.nodes[1])
 		most = max(most, float64(max(entry, backend))/float64(tracked))
-		t.Logf("%v: %d visits; conntrack %d, entry node %d, task's node %d", time.Since(began).Round(time.Second), visits.Load(), tracked, entry, backend)
+		t.Logf("%v: %d visits; conntrack %d, entry node %d, task's node %d",
+			time.Since(began).Round(time.Second), visits.Load(), tracked, entry, backend)
 	}
 	visitors.Wait()
 	if most > 2 || failures.Load() > 0 {

@@ -204,7 +204,8 @@ func (l *lifetimeLab) compareWithSockets() {
 		maps.Copy(ports, remote)
 	}
 	entries := l.entries()
-	if !slices.ContainsFunc(entries, func(e entry) bool { return e.table == policyTable }) && slices.ContainsFunc(l.talks, (*talk).needsPolicy) {
+	ofPolicy := func(e entry) bool { return e.table == policyTable }
+	if !slices.ContainsFunc(entries, ofPolicy) && slices.ContainsFunc(l.talks, (*talk).needsPolicy) {
 		l.t.Error("policy tracks no connection")
 	}
 	for _, e := range entries {

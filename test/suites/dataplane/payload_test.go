@@ -149,7 +149,8 @@ func (l *lab) awaitPath(p path, tasks []*task) {
 		if p == byIPVS {
 			l.ledInside(c)
 		}
-		if p == wireGuard && c.node.guest != nil && !strings.Contains(l.sh("ip", "-d", "-n", c.node.ns, "link", "show", "mesh-wg0"), "wireguard") {
+		if p == wireGuard && c.node.guest != nil &&
+			!strings.Contains(l.sh("ip", "-d", "-n", c.node.ns, "link", "show", "mesh-wg0"), "wireguard") {
 			l.t.Errorf("Linux %s does not use its own WireGuard", c.node.guest.Kernel)
 		}
 	}

@@ -15,8 +15,9 @@ type architecture struct {
 	console            string // the first serial port
 }
 
-// x86Processor is the processor for amd64. The kernel would use the features that are switched off, but they are slow to emulate: copying by bytes (erms), a fifth level of
-// page tables (la57), and protection keys and flags that change with each copy from user space. The verifier of eBPF programs takes half the time without them.
+// x86Processor is the processor for amd64. The kernel would use the features that are switched off, but they are slow to emulate:
+// copying by bytes (erms), a fifth level of page tables (la57), and protection keys and flags that change with each copy from user space.
+// The verifier of eBPF programs takes half the time without them.
 // Linux 6.1 and 5.10 corrupt their memory if the processor has fsrm without erms.
 const x86Processor = "max,-erms,-fsrm,-la57,-smap,-smep,-pku"
 

@@ -9,12 +9,12 @@ import (
 	"github.com/meshd/meshd/test/programs/vm/guest"
 )
 
-// noHardening has the kernel parameters that switch off hardening which is slow to emulate. Without random addresses, qemu can reuse its translation of a program
-// for the next process, and a command takes two thirds of the time.
+// noHardening has the kernel parameters that switch off hardening which is slow to emulate. Without random addresses, qemu can reuse
+// its translation of a program for the next process, and a command takes two thirds of the time.
 const noHardening = "mitigations=off norandmaps init_on_alloc=0 randomize_kstack_offset=off"
 
-// noAccounting stops the kernel from counting its own memory for cgroups. Otherwise it patches its allocator when the first container starts, and
-// crashes if another emulated processor sees the patch half written.
+// noAccounting stops the kernel from counting its own memory for cgroups. Otherwise it patches its allocator when the first
+// container starts, and crashes if another emulated processor sees the patch half written.
 const noAccounting = "cgroup.memory=nokmem,nosocket,nobpf"
 
 // agentDescriptor is the file descriptor with which qemu inherits the socket of the agent.

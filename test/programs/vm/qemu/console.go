@@ -36,7 +36,8 @@ func (m *Machine) Warnings() error {
 	if len(warnings) == 0 {
 		return nil
 	}
-	return fmt.Errorf("the log of Linux %s has %d warnings about the network, the first %q%s", m.Kernel, len(warnings), warnings[0], m.Console())
+	return fmt.Errorf("the log of Linux %s has %d warnings about the network, the first %q%s",
+		m.Kernel, len(warnings), warnings[0], m.Console())
 }
 
 // Console returns the last lines of the guest's console in a form that can be appended to an error.
