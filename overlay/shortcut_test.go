@@ -1,14 +1,18 @@
 package overlay
 
 import (
+	"encoding/binary"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/need"
@@ -143,6 +147,9 @@ func (l *lab) flood(ns, to string) {
 	l.check(err)
 	const reset = 4 // gets no answer
 	segment := []byte{0, 9, 0, 7, 12: 5 << 4, 13: reset, 19: 0}
+	from, dst := netip.MustParseAddr(c.LocalAddr().String()), netip.MustParseAddr(to)
+	pseudoHeader := slices.Concat(from.AsSlice(), dst.AsSlice(), []byte{0, unix.IPPROTO_TCP, 0, byte(len(segment))})
+	binary.BigEndian.PutUint16(segment[16:], internetSum(append(pseudoHeader, segment...)))
 	var sending sync.WaitGroup
 	l.t.Cleanup(func() { _ = c.Close(); sending.Wait() })
 	sending.Go(func() {
