@@ -14,16 +14,16 @@ var (
 		`\b(tcp|udp|icmp|ip)(v[46])?\b|ipvs|vxlan|wireguard|bond|vlan|\beth\d|\bmesh|virtio_net|e1000|vmxnet|protocol \w+ is buggy`)
 	// ofTrace matches the lines of a stack trace. They name the network's code also if a processor was only busy there.
 	ofTrace = regexp.MustCompile(`^( |RIP:|Modules linked in:|Workqueue:|CPU:|pc :|lr :|task:)`)
-	// ofBusyProcessor matches messages that a slow host causes.
-	ofBusyProcessor = regexp.MustCompile(`soft lockup|hogged CPU|blocked for more than|rcu[_:]`)
-	timestamp       = regexp.MustCompile(`^\[ *\d+\.\d+\] `)
+	// ofNoFault matches messages that a slow host causes, and the one with which IPVS refuses a call to a service without tasks.
+	ofNoFault = regexp.MustCompile(`soft lockup|hogged CPU|blocked for more than|rcu[_:]|^IPVS: .* no destination available$`)
+	timestamp = regexp.MustCompile(`^\[ *\d+\.\d+\] `)
 )
 
 // warningsIn returns the kernel's messages about the network or eBPF among the lines of a console.
 func warningsIn(console []string) (warnings []string) {
 	for _, line := range console {
 		message := timestamp.ReplaceAllString(line, "")
-		if message != line && aboutNetwork.MatchString(message) && !ofTrace.MatchString(message) && !ofBusyProcessor.MatchString(message) {
+		if message != line && aboutNetwork.MatchString(message) && !ofTrace.MatchString(message) && !ofNoFault.MatchString(message) {
 			warnings = append(warnings, line)
 		}
 	}

@@ -14,6 +14,7 @@ func TestWarnings(t *testing.T) {
 		"[   31.200101] Modules linked in: vxlan wireguard":                                           false,
 		"[   31.200101] RIP: 0010:bpf_check+0x1c/0x40":                                                false,
 		"[   31.200101]  bpf_prog_load+0x6a1/0xb40":                                                   false,
+		"[   31.200101] IPVS: wrr: FWM 1828716546 0x6D000002 - no destination available":              false,
 		"[   31.200101] overlayfs: upper fs does not support xattr":                                   false,
 	} {
 		if got := len(warningsIn([]string{line})) == 1; got != want {
