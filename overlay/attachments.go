@@ -105,19 +105,11 @@ const absentFor = 50 * time.Millisecond
 func (o *Overlay) Namespace(vni uint32, addr netip.Addr) (*os.File, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	is := func(p port) bool { return p.VNI == vni && p.nsid >= 0 && p.hasAddr(addr) }
-	if time.Since(o.listedAt) < absentFor && !slices.ContainsFunc(o.listed, is) {
-		return nil, nil
-	}
-	ports, err := o.kernel.ports()
-	if err != nil {
+	p, err := o.findPortLocked(func(p port) bool { return p.VNI == vni && p.nsid >= 0 && p.hasAddr(addr) })
+	if p == nil {
 		return nil, err
 	}
-	o.listed, o.listedAt = ports, time.Now()
-	if i := slices.IndexFunc(ports, is); i >= 0 {
-		return o.kernel.namespace(ports[i].nsid)
-	}
-	return nil, nil
+	return o.kernel.namespace(p.nsid)
 }
 
 // Ended reports whether no container of this node has an address on a network, or routes for it. That is unknown before the first state.
@@ -134,14 +126,24 @@ func (o *Overlay) Ended(vni uint32, addr netip.Addr) bool {
 			return false
 		}
 	}
-	if time.Since(o.listedAt) >= absentFor || slices.ContainsFunc(o.listed, is) {
-		ports, err := o.kernel.ports()
-		if err != nil {
-			return false
-		}
-		o.listed, o.listedAt = ports, time.Now()
+	p, err := o.findPortLocked(is)
+	return p == nil && err == nil
+}
+
+// findPortLocked returns the first of the kernel's ports that matches, or nil. Only the absence of one may come from the last listing.
+func (o *Overlay) findPortLocked(is func(port) bool) (*port, error) {
+	if time.Since(o.listedAt) < absentFor && !slices.ContainsFunc(o.listed, is) {
+		return nil, nil
 	}
-	return !slices.ContainsFunc(o.listed, is)
+	ports, err := o.kernel.ports()
+	if err != nil {
+		return nil, err
+	}
+	o.listed, o.listedAt = ports, time.Now()
+	if i := slices.IndexFunc(ports, is); i >= 0 {
+		return &ports[i], nil
+	}
+	return nil, nil
 }
 
 // ErrBadAttachment means that an attachment is incomplete or invalid.
