@@ -3,21 +3,13 @@ package ebpf
 import (
 	"context"
 	"errors"
-	"net/netip"
 
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/internal/tick"
 )
 
 // Containers tells the balancer about the containers of this node, each of which it names by an address on a network.
-type Containers interface {
-	// Ended reports whether no container of this node has the address, or routes for it.
-	Ended(vni uint32, container netip.Addr) bool
-	// Sockets visits the TCP connections of a container. It reports whether those are all that the container has.
-	Sockets(vni uint32, container netip.Addr, visit func(local, remote netip.AddrPort)) (complete bool)
-	// Probe makes a container reset those of the connections that it does not have. Each has the local end first.
-	Probe(vni uint32, container netip.Addr, connections [][2]netip.AddrPort) error
-}
+type Containers = conntable.Containers
 
 // CheckContainers lets the balancer find the connections that containers have dropped without a packet.
 func (b *Balancer) CheckContainers(c Containers) {
