@@ -135,7 +135,11 @@ func (m *mover) adopt(c ipvs.Connection, f flow) bool {
 		c.Source = netip.AddrPortFrom(c.Source.Addr(), changed.number())
 	}
 	if have, ok := m.get(m.forward(c)); ok {
-		return have == have.leading(c.Source, c.Backend)
+		same := have == have.leading(c.Source, c.Backend)
+		if same && c.Protocol == ipvs.UDP {
+			m.put(m.maps.Flows, m.forward(c), m.admitted(c, have))
+		}
+		return same
 	}
 	back, taken := m.get(m.reverse(c))
 	if taken && back.Entry == (addr{}) && !back.ended() && !back.restores(c) {
@@ -145,7 +149,16 @@ func (m *mover) adopt(c ipvs.Connection, f flow) bool {
 		m.put(m.maps.Flows, m.reverse(c), f.leading(c.To, c.Client))
 	}
 	f.Flags |= flowShared
-	return m.maps.Flows.Update(m.forward(c), f.leading(c.Source, c.Backend), ebpf.UpdateNoExist) == nil
+	return m.maps.Flows.Update(m.forward(c), m.admitted(c, f).leading(c.Source, c.Backend), ebpf.UpdateNoExist) == nil
+}
+
+// admitted returns a forward entry with which a UDP flow skips the packet filter for now. The filter relays the flow to the former
+// holder until that node's next round, which may come after the backend's node has stopped accepting datagrams from there.
+func (m *mover) admitted(c ipvs.Connection, f flow) flow {
+	if c.Protocol == ipvs.UDP {
+		f.admit(m.now)
+	}
+	return f
 }
 
 // Follow implements ipvs.Mover.

@@ -1,9 +1,11 @@
 package ebpf
 
 import (
+	"maps"
 	"net/netip"
 	"testing"
 
+	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -61,5 +63,31 @@ func TestAdoptsOnlyBackendsOfThePort(t *testing.T) {
 	flooded[0] = 2 // other frames have the MAC address of lo, where programs are tested
 	if got, _ := r.runBytes(r.b.objects.BalanceUnderlay, 0, "", flooded); got.verdict == deliver {
 		t.Error("a frame for another machine was delivered")
+	}
+}
+
+// The packet filter would relay the datagram to the former holder, whose list of flows may be some seconds old.
+func TestAdoptedFlowsSkipThePacketFilter(t *testing.T) {
+	r := newOwnRig(t)
+	r.b.config.Admit = true
+	r.set(publishedState(nodeA, ipvs.UDP, backend(task)))
+	flows := []ipvs.Connection{{Phase: ipvs.Open, Translation: ipvs.Translation{
+		Protocol: ipvs.UDP, Client: ap(client), To: ap(nodeA + ":8080"), Source: ap(client), Backend: ap(task),
+	}}}
+	datagram := udp(client, nodeA+":8080", "hello")
+	for _, when := range []string{"before the switch", "after it"} {
+		if done, err := r.b.Adopt(flows, 1); len(done) != 1 {
+			t.Fatalf("%s: not adopted: %v", when, err)
+		}
+		delivered(t, when, r.underlay(datagram), underlay, client, task)
+		var err error
+		for k, f := range maps.Collect(all[flowKey, flow](r.b.objects.Flows, &err)) {
+			f.admit(conntable.Now() - 20)
+			r.must(r.b.objects.Flows.Put(&k, &f))
+		}
+		r.must(err)
+		if got := r.underlay(datagram); got.verdict == deliver {
+			t.Errorf("%s: the filter does not see the flow 20 seconds later", when)
+		}
 	}
 }

@@ -86,6 +86,9 @@ func (f flow) opposite(k flowKey) flowKey {
 
 func (f flow) fromOutside() bool { return f.Flags&flowOrigin == flowIngress }
 
+// admit notes in the forward entry of a UDP flow when the packet filter last accepted it. See ADMITTED_AT in bpf/published.h.
+func (f *flow) admit(second uint32) { f.Tracking.FarFin, f.Tracking.NearFin = second, 0 }
+
 // relayed reports whether the connection has entered at another node. It then has no forward entry here.
 func (f flow) relayed() bool { return f.Entry != addr{} }
 
