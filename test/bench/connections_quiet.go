@@ -98,6 +98,8 @@ func (b *connectionBench) craft(ctx context.Context, column, node, netns string,
 	const sink = "table ip %s { chain sink { type filter hook input priority 0; %s tcp flags psh counter; %[2]s drop; }; }"
 	b.on(ctx, lab.Client, "nft", fmt.Sprintf(sink, node, fmt.Sprintf("ip saddr %s tcp sport %d", b.address[node], craftedPort)))
 	b.on(ctx, node, append(enter, "nft", fmt.Sprintf(sink, node, fmt.Sprint("tcp dport ", craftedPort)))...)
+	// meshd would find that these connections have no sockets. It takes a container with a bridge for one whose sockets are elsewhere.
+	b.on(ctx, node, append(enter, "ip", "link", "add", "elsewhere", "up", "type", "bridge")...)
 	server := b.on(ctx, node, append(enter, "sh", "-c", `ip -o route get 100.64.0.1 | sed 's/.*src //; s/ .*//'`)...)
 	var c crafter
 	b.note("kernel memory that a connection adds, bytes", column, func() (float64, error) {
