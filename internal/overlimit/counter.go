@@ -88,6 +88,15 @@ func (c *Counter) Follow(e Event, total uint64) {
 	h.followed = &total
 }
 
+// Unfollow makes the next call of Follow a first one, so that the growth until then does not count.
+func (c *Counter) Unfollow(limit string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if h := c.limits[limit]; h != nil {
+		h.followed = nil
+	}
+}
+
 func (c *Counter) historyOf(limit string) *history {
 	if c.limits == nil {
 		c.limits = map[string]*history{}

@@ -35,6 +35,8 @@ func (l *KernelLimits) Read() []overlimit.Status {
 		l.counter.Follow(overlimit.Event{Limit: overlimit.UDPFlows}, tables["balancer"].Evicted+tables["policy"].Evicted)
 		if o.Unhashed != "" {
 			l.counter.Follow(overlimit.Event{Limit: overlimit.UDPSessions, Service: o.Unhashed}, tables["balancer"].Evicted)
+		} else {
+			l.counter.Unfollow(overlimit.UDPSessions)
 		}
 	}
 	return l.counter.Read()
