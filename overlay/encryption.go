@@ -152,11 +152,8 @@ func (e *encryption) wantDevices(s State) []wireguard.Device {
 			devices[i].Addr = insideAddr(s.ID)
 		}
 	}
-	inside := s.mesh().encrypted() || s.relaysEncrypted()
 	for _, p := range s.encryptedPeers() {
-		if inside {
-			allowed[p.Addr] = append(allowed[p.Addr], insideAddr(p.ID))
-		}
+		allowed[p.Addr] = append(allowed[p.Addr], insideAddr(p.ID))
 		for _, d := range devices {
 			if key, ok := p.key(d.Epoch); ok && p.Addr.IsValid() {
 				d.Peers[key.Key] = wireguard.Peer{Endpoint: netip.AddrPortFrom(p.Addr.Unmap(), key.Port), Allowed: allowed[p.Addr], Ranges: ranges[p.Addr]}

@@ -108,7 +108,7 @@ func TestWireGuardDevices(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := o.encryption.wantDevices(s)
-	if len(d) != 1 || len(d[0].Peers) != 1 || len(d[0].Peers[a.Keys[0].Key].Allowed) != 1 {
+	if len(d) != 1 || len(d[0].Peers) != 1 || len(d[0].Peers[a.Keys[0].Key].Allowed) != 2 {
 		t.Errorf("devices: %+v", d)
 	}
 	if k.held[object.Endpoint{Key: datapath.EndpointKey{VNI: 4097, Addr: datapath.AddrOf(netip.MustParseAddr("10.0.1.9"))}}] != datapath.EncryptedEndpoint(a.Addr) ||

@@ -137,6 +137,16 @@ func (h hostInfo) deviceTo(p Peer) (ifindex int) {
 	return ifindex
 }
 
+// portOf returns the UDP port of p that a WireGuard device sends to.
+func (h hostInfo) portOf(p Peer, ifindex int) uint16 {
+	for _, key := range p.Keys {
+		if h.wireguard[wireguard.DeviceName(key.Epoch)].ifindex == ifindex {
+			return key.Port
+		}
+	}
+	return 0
+}
+
 // keysSettled reports whether all live peers have the cluster's newest keys.
 func (h hostInfo) keysSettled(s State) bool {
 	for _, p := range s.encryptedPeers() {

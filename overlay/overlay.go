@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/object"
+	"github.com/meshd/meshd/overlay/probe"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -34,8 +35,10 @@ type Overlay struct {
 	direct       directRouting
 	encryption   encryption
 	formerEgress formerEgress
-	// tunnelLimit is that of the last reconcile.
+	responder    probe.Responder
+	// tunnelLimit and links are those of the last reconcile.
 	tunnelLimit int
+	links       []UsedLink
 	// listed are the containers' interfaces as of listedAt, for Namespace.
 	listed   []port
 	listedAt time.Time
@@ -223,6 +226,9 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	rest := o.allowed(object.Diff(o.cfg.Driver.rest(s, host), o.current, object.LastDeviceRank+1, object.LastRank))
 	egress, _ := o.current[object.EgressTable{}].(object.EncodedEgress)
 	err = errors.Join(err, o.apply(rest), o.setRelay(s, host), o.apply(removals))
+	if err := o.setResponder(s, host); err != nil { // containers do not depend on it
+		o.cfg.Logger.Warn("cannot respond to probes", "error", err)
+	}
 	if o.state != nil {
 		err = errors.Join(err, o.encryption.removeDevices(o.kernel, s, host))
 	}

@@ -10,87 +10,68 @@ import (
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/probe"
-	"github.com/meshd/meshd/overlay/wireguard"
 )
 
 // Arrival says which packets of a peer this node has accepted.
 type Arrival = probe.Arrival
 
-// Reach sends packets through the tunnel to all peers, and returns when ctx ends what arrived from which peer. The peers must do the
-// same at the same time. The packets have the source address of containers' tunnelled packets, and must pass the same check of the sender.
+// Reach sends packets through the tunnel to all peers, and returns when ctx ends what arrived from which peer. A peer responds while its
+// Run runs. If nothing reaches it, or if it is of an earlier release, its packets arrive only if it calls Reach at the same time.
+// The packets have the source address of containers' tunnelled packets, and must pass the same check of the sender.
 func (o *Overlay) Reach(ctx context.Context) (map[netip.Addr]Arrival, error) {
-	s, host, err := o.stateAndHost()
+	s, host, err := o.refreshResponder()
 	if err != nil {
 		return nil, err
 	}
 	if host.tunnel == 0 {
 		return nil, fmt.Errorf("the tunnel device %s for UDP port %d is missing or down", link.VXLANName, s.VXLANPort)
 	}
-	t := probe.Tunnel{Device: host.tunnel, Port: s.VXLANPort, Local: s.Local, Source: host.source, Peers: map[netip.Addr]int{}}
-	if o.cfg.Driver != DriverBridge {
-		t.Loopback = host.loopback
-	}
+	var peers []netip.Addr
 	for _, p := range s.Peers {
-		t.Peers[p.Addr] = host.paths[p.Addr].MTU
+		peers = append(peers, p.Addr)
 	}
-	return t.Run(ctx)
+	return o.reach(ctx, peers, false)
 }
 
-// ReachEncrypted is like Reach for WireGuard. The result has the peers that packets were sent to: those with a session, and with a
-// container on an encrypted network on which this node has one, too.
+// ReachEncrypted is like Reach for WireGuard. The result has the peers with a session, except for those of earlier releases.
 func (o *Overlay) ReachEncrypted(ctx context.Context) (map[netip.Addr]Arrival, error) {
-	s, host, err := o.stateAndHost()
+	if _, _, err := o.refreshResponder(); err != nil {
+		return nil, err
+	}
+	var peers []netip.Addr
+	for _, p := range o.EncryptedPeers() {
+		if p.Keyed && !p.Silent(time.Now()) {
+			peers = append(peers, p.Addr)
+		}
+	}
+	if len(peers) == 0 {
+		return nil, nil
+	}
+	arrived, err := o.reach(ctx, peers, true)
+	for _, peer := range slices.DeleteFunc(peers, func(a netip.Addr) bool { return o.responder.Responds(a.WithZone("")) }) {
+		delete(arrived, peer)
+	}
+	return arrived, err
+}
+
+func (o *Overlay) reach(ctx context.Context, peers []netip.Addr, encrypted bool) (map[netip.Addr]Arrival, error) {
+	plan := probe.Plan{Small: 1, Trace: !encrypted}
+	for _, peer := range peers {
+		plan.Links = append(plan.Links, Link{Peer: peer.WithZone(""), Encrypted: encrypted})
+	}
+	results, err := o.responder.Exchange(ctx, plan)
 	if err != nil {
 		return nil, err
 	}
-	w := probe.WireGuard{Local: s.Local, MTU: innerMTU(s, host, Network{Transport: TransportWireGuard}), Peers: map[netip.Addr][]probe.Flow{}}
-	for _, d := range host.wireguard {
-		w.Devices = append(w.Devices, d.ifindex)
+	arrived := make(map[netip.Addr]Arrival, len(peers))
+	for i, peer := range peers {
+		arrived[peer] = results[plan.Links[i]].Arrived
 	}
-	flows := encryptedFlows(s, host)
-	for _, p := range o.EncryptedPeers() {
-		if !p.Keyed || p.Silent(time.Now()) {
-			continue
-		}
-		for _, f := range flows[p.Addr] {
-			f.Device = host.wireguard[wireguard.DeviceName(p.Epoch)].ifindex
-			w.Peers[p.Addr] = append(w.Peers[p.Addr], f)
-		}
-	}
-	if len(w.Peers) == 0 {
-		return nil, nil
-	}
-	return w.Run(ctx)
+	return arrived, nil
 }
 
-// encryptedFlows returns some pairs of addresses that WireGuard takes, by peer.
-func encryptedFlows(s State, host hostInfo) map[netip.Addr][]probe.Flow {
-	const enough = 8
-	out := map[netip.Addr][]probe.Flow{}
-	if s.mesh().encrypted() {
-		for _, p := range s.Peers {
-			out[p.Addr] = []probe.Flow{{From: insideAddr(s.ID), To: insideAddr(p.ID)}}
-		}
-		return out
-	}
-	own := map[uint32][]netip.Prefix{}
-	for _, p := range host.ports {
-		if slices.ContainsFunc(s.Networks, func(n Network) bool { return n.VNI == p.VNI && n.encrypted() }) {
-			own[p.VNI] = append(own[p.VNI], p.Addrs...)
-		}
-	}
-	for _, e := range s.Endpoints {
-		for _, from := range own[e.VNI] {
-			if len(out[e.Node]) < enough && from.Addr().Is6() == e.Addr.Is6() {
-				out[e.Node] = append(out[e.Node], probe.Flow{From: from.Addr(), To: e.Addr})
-			}
-		}
-	}
-	return out
-}
-
-// stateAndHost returns the desired state of a node in a swarm, and reads the host's current one.
-func (o *Overlay) stateAndHost() (State, hostInfo, error) {
+// refreshResponder reads the host's current state, and gives the responder its routes. It returns that state, and the desired one.
+func (o *Overlay) refreshResponder() (State, hostInfo, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s := o.desired()
@@ -98,5 +79,8 @@ func (o *Overlay) stateAndHost() (State, hostInfo, error) {
 		return s, hostInfo{}, errors.New("this node has not received the state of its networks from a manager")
 	}
 	host, err := o.host(s, true)
-	return s, host, err
+	if err != nil {
+		return s, host, err
+	}
+	return s, host, o.setResponder(s, host)
 }

@@ -21,12 +21,14 @@ const (
 	firstRetry, maxRetry = 100 * time.Millisecond, 5 * time.Second
 )
 
-// Run repairs what other programs change, and retries what failed, until ctx ends.
+// Run repairs what other programs change, retries what failed, and responds to the probes of peers, until ctx ends.
 func (o *Overlay) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer o.routes.attached.Start(ctx, o.routeNewContainers)()
 	defer o.probing.Start(ctx, o.probePeers)()
+	stopResponder, _ := o.responder.Start() // the next reconcile repeats what has failed, and logs it
+	defer stopResponder()
 	var others sync.WaitGroup
 	others.Go(func() { o.watch(ctx, link.Watch) })
 	others.Go(func() { o.watch(ctx, nft.Watch) })

@@ -136,8 +136,8 @@ func insideFilter(own netip.Addr) []bpf.Instruction {
 	return []bpf.Instruction{
 		bpf.LoadExtension{Num: bpf.ExtProto},
 		bpf.JumpIf{Val: unix.ETH_P_IPV6, SkipFalse: 5},
-		bpf.LoadAbsolute{Off: 6, Size: 1},
-		bpf.JumpIf{Val: wellknown.RelayProtocol, SkipFalse: 3},
+		bpf.LoadAbsolute{Off: 6, Size: 2},
+		bpf.JumpIf{Val: wellknown.RelayProtocol<<8 | wellknown.RelayHopLimit, SkipFalse: 3},
 		bpf.LoadAbsolute{Off: 8, Size: 4},
 		bpf.JumpIf{Val: binary.BigEndian.Uint32(a[:]), SkipFalse: 1},
 	}

@@ -83,5 +83,6 @@ func tunnelHeader() []byte {
 
 // insideHeader returns what precedes a part in WireGuard: IPv6 between the addresses that two nodes have there.
 func insideHeader(from, to netip.Addr, length int) []byte {
-	return slices.Concat([]byte{0x60, 0, 0, 0, byte(length >> 8), byte(length), wellknown.RelayProtocol, 1}, from.AsSlice(), to.AsSlice())
+	start := []byte{0x60, 0, 0, 0, byte(length >> 8), byte(length), wellknown.RelayProtocol, wellknown.RelayHopLimit}
+	return slices.Concat(start, from.AsSlice(), to.AsSlice())
 }

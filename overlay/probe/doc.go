@@ -1,5 +1,18 @@
-// Package probe finds out which packets arrive at other nodes: frames without
-// encapsulation, see Direct, packets of the tunnel, see Tunnel, and encrypted ones, see WireGuard.
+// Package probe finds out which packets arrive at other nodes.
 //
 // This package is internal to meshd. Other modules should not import it.
+//
+// Direct tests frames without encapsulation, which an eBPF program sends back.
+//
+// A Responder tests the tunnel and WireGuard. Each node has one. It responds to the requests of known peers, and Exchange sends requests
+// to theirs. Both take the way of containers' packets, but no container can send or receive them.
+//
+//	REQUEST                              RESPONSE
+//	a small packet                       a small packet
+//	TCP whose checksum the card computes a small packet
+//	the largest packet of the route      such a TCP segment, and the largest packet of the route back
+//	a packet of some size                a packet of that size
+//
+// Releases up to 8e442f27 have no responder. Their doctor sends messages through the tunnel at the same time as ours, and both note what
+// arrives.
 package probe

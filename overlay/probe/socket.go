@@ -1,104 +1,142 @@
 package probe
 
 import (
+	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"time"
+	"os"
 
+	"github.com/mdlayher/socket"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 )
 
-// packetFilter selects the packets that a packetSocket receives.
-type packetFilter struct {
-	// Ifindex is the device, or zero for all.
-	Ifindex int
-	// Protocol is an EtherType. Such packets are received after the programs on the device have passed them, and before the
-	// packet filter sees them. With unix.ETH_P_ALL, packets are received before the programs, and outgoing ones too.
-	Protocol uint16
-	// Word has to be at Offset, which counts from the end of the link's header.
-	Offset, Word uint32
-}
+// The sockets of this file send and receive packets on devices, past routes and the packet filter. They require CAP_NET_RAW.
 
-// packetSocket sends or receives packets on devices, past routes and the packet filter. It requires CAP_NET_RAW.
-type packetSocket struct{ fd int }
+// sender is a packet socket that receives nothing.
+type sender struct{ fd int }
 
-// openSender opens a packetSocket that receives nothing.
-func openSender() (*packetSocket, error) { return openPacketSocket(unix.SOCK_RAW) }
+// senders has a sender for whole frames, and one for those of tcpFrame.
+type senders struct{ frames, segments sender }
 
-func openPacketSocket(kind int) (*packetSocket, error) {
-	fd, err := unix.Socket(unix.AF_PACKET, kind|unix.SOCK_CLOEXEC, 0) // protocol 0 receives nothing
+func openSenders() (*senders, error) {
+	frames, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0) // protocol 0 receives nothing
 	if err != nil {
 		return nil, fmt.Errorf("packet socket: %w", err)
 	}
-	return &packetSocket{fd}, nil
-}
-
-// openReceiver opens a packetSocket that receives packets without the link's header.
-func openReceiver(f packetFilter) (*packetSocket, error) {
-	s, err := openPacketSocket(unix.SOCK_DGRAM)
+	segments, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(fmt.Errorf("packet socket: %w", err), unix.Close(frames))
 	}
-	program, err := bpf.Assemble([]bpf.Instruction{
-		bpf.LoadAbsolute{Off: f.Offset, Size: 4},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: f.Word, SkipFalse: 1},
-		bpf.RetConstant{Val: 1 << 16},
-		bpf.RetConstant{},
-	})
-	if err == nil {
-		filter := make([]unix.SockFilter, len(program))
-		for i, in := range program {
-			filter[i] = unix.SockFilter{Code: in.Op, Jt: in.Jt, Jf: in.Jf, K: in.K}
-		}
-		attached := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
-		err = unix.SetsockoptSockFprog(s.fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &attached)
-	}
-	if err == nil {
-		err = unix.SetsockoptInt(s.fd, unix.SOL_PACKET, unix.PACKET_AUXDATA, 1)
-	}
-	if err == nil {
-		err = unix.Bind(s.fd, &unix.SockaddrLinklayer{Protocol: networkOrder(f.Protocol), Ifindex: f.Ifindex})
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("listen on device %d: %w", f.Ifindex, err), s.Close())
+	s := &senders{sender{frames}, sender{segments}}
+	if err := unix.SetsockoptInt(segments, unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1); err != nil {
+		return nil, errors.Join(fmt.Errorf("packet socket with offloads: %w", err), s.close())
 	}
 	return s, nil
 }
 
-func networkOrder(v uint16) uint16 { return v<<8 | v>>8 }
+func (s *senders) close() error {
+	return errors.Join(unix.Close(s.frames.fd), unix.Close(s.segments.fd))
+}
 
 // Send sends a packet of an EtherType, which begins with the link's header if the device has one. It does not block.
-func (s *packetSocket) Send(ifindex int, protocol uint16, packet []byte) error {
+func (s sender) Send(ifindex int, protocol uint16, packet []byte) error {
 	return unix.Sendto(s.fd, packet, unix.MSG_DONTWAIT, &unix.SockaddrLinklayer{Protocol: networkOrder(protocol), Ifindex: ifindex})
 }
 
-// received is a packet without the link's header.
+func networkOrder(v uint16) uint16 { return v<<8 | v>>8 }
+
+// tap is a place where messages are received. Its offsets count from the end of the link's header.
+type tap struct {
+	// ifindex is the device, or zero for all.
+	ifindex int
+	// protocol is an EtherType. Such packets are received after the programs on the device have passed them, and before the packet
+	// filter sees them. With unix.ETH_P_ALL, packets are received before the programs.
+	protocol uint16
+	// offset is that of the message.
+	offset uint32
+	// source is how the source address at the offset sourceAt begins. It keeps the packets of containers out, unless it is zero.
+	sourceAt, source uint32
+	encrypted        bool
+}
+
+// received is the beginning of a packet, without the link's header.
 type received struct {
 	data []byte
 	// trusted says that it needs no checksum, because it has never left the memory of a machine, as between virtual ones.
 	trusted bool
 }
 
-// Next waits for a packet, and writes it to buf. It has no data if none arrived in time.
-func (s *packetSocket) Next(buf []byte, wait time.Duration) (received, error) {
-	fds := []unix.PollFd{{Fd: int32(s.fd), Events: unix.POLLIN}}
-	n, err := unix.Poll(fds, int(max(0, wait.Milliseconds())))
-	if n <= 0 || err != nil {
-		if errors.Is(err, unix.EINTR) {
-			err = nil
-		}
-		return received{}, err
+const (
+	// snapLength is enough for all headers and a message, in bytes.
+	snapLength = 256
+	// receiveBuffer holds the packets that arrive while the daemon gets no CPU time, in bytes.
+	receiveBuffer = 1 << 20
+)
+
+func (t tap) filter() ([]bpf.RawInstruction, error) {
+	var program []bpf.Instruction
+	require := func(offset, word uint32) {
+		program = append(program, bpf.LoadAbsolute{Off: offset, Size: 4}, bpf.JumpIf{Val: word, SkipTrue: 1}, bpf.RetConstant{})
 	}
-	control := make([]byte, 64)
-	n, _, _, _, err = unix.Recvmsg(s.fd, buf, control, unix.MSG_DONTWAIT)
-	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.ENETDOWN) { // the device is being replaced
-		return received{}, nil
+	if t.source != 0 {
+		require(t.sourceAt, t.source)
 	}
-	status := binary.NativeEndian.Uint32(control[unix.CmsgLen(0):]) // the first field of struct tpacket_auxdata, packet(7)
-	return received{buf[:max(n, 0)], status&unix.TP_STATUS_CSUMNOTREADY != 0}, err
+	require(t.offset, binary.BigEndian.Uint32([]byte(magic)))
+	return bpf.Assemble(append(program, bpf.RetConstant{Val: snapLength}))
 }
 
-// Close closes the socket.
-func (s *packetSocket) Close() error { return unix.Close(s.fd) }
+// listener passes on the messages of a tap.
+type listener struct {
+	conn  *socket.Conn
+	ended chan struct{}
+}
+
+// listen calls got for each message, from another goroutine.
+func (t tap) listen(got func(message, received)) (*listener, error) {
+	filter, err := t.filter()
+	if err != nil {
+		return nil, err
+	}
+	conn, err := socket.Socket(unix.AF_PACKET, unix.SOCK_DGRAM, 0, "packet", nil)
+	if err != nil {
+		return nil, err
+	}
+	err = cmp.Or(
+		conn.SetBPF(filter), conn.SetReadBuffer(receiveBuffer),
+		conn.SetsockoptInt(unix.SOL_PACKET, unix.PACKET_AUXDATA, 1), conn.SetsockoptInt(unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1),
+		conn.Bind(&unix.SockaddrLinklayer{Protocol: networkOrder(t.protocol), Ifindex: t.ifindex}),
+	)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("listen on device %d: %w", t.ifindex, err), conn.Close())
+	}
+	l := &listener{conn, make(chan struct{})}
+	go l.receive(int(t.offset), got)
+	return l, nil
+}
+
+func (l *listener) receive(offset int, got func(message, received)) {
+	defer close(l.ended)
+	data, control := make([]byte, snapLength), make([]byte, 64)
+	for {
+		n, _, _, _, err := l.conn.Recvmsg(context.Background(), data, control, 0)
+		if errors.Is(err, unix.EBADF) || errors.Is(err, os.ErrClosed) {
+			return
+		}
+		if err != nil { // the kernel reports once that the device is down
+			continue
+		}
+		status := binary.NativeEndian.Uint32(control[unix.CmsgLen(0):]) // the first field of struct tpacket_auxdata, packet(7)
+		if m, ok := parseMessage(data[min(offset, n):n]); ok {
+			got(m, received{data[:n], status&unix.TP_STATUS_CSUMNOTREADY != 0})
+		}
+	}
+}
+
+// close returns after the last call of got.
+func (l *listener) close() {
+	_ = l.conn.Close() // it has nothing to flush
+	<-l.ended
+}

@@ -2,8 +2,6 @@ package probe
 
 import (
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -16,19 +14,9 @@ const (
 	tcpHeader = 20
 	// tcpChecksum is the offset of the checksum in that header.
 	tcpChecksum = 16
+	// tcpSource is the source address of a segment.
+	tcpSource = 192<<24 | 2<<8 | 1
 )
-
-// openOffloadingSender opens a packetSocket for the frames of tcpFrame.
-func openOffloadingSender() (*packetSocket, error) {
-	s, err := openSender()
-	if err != nil {
-		return nil, err
-	}
-	if err := unix.SetsockoptInt(s.fd, unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1); err != nil {
-		return nil, errors.Join(fmt.Errorf("packet socket with offloads: %w", err), s.Close())
-	}
-	return s, nil
-}
 
 // tcpFrame returns a message in a TCP segment, between two addresses for documentation (RFC 5737). A struct virtio_net_hdr precedes it,
 // which asks for the checksum. send_probe in datapath/bpf/from_outside.h gives the frame the EtherType of IPv4.
@@ -43,9 +31,12 @@ func tcpFrame(m message) []byte {
 	return slices.Concat(offload, probeHeader(), ip, tcp, data)
 }
 
-func noteTCP(a *seen, _ message, p received) {
+func (t tap) carriesTCP() bool { return t.source == tcpSource }
+
+// isIntactTCP reports whether the segment in a packet has the right checksum.
+func isIntactTCP(p received) bool {
 	segment := p.data[ip4Header:]
-	a.tcp = a.tcp || p.trusted || sum(slices.Concat(pseudoHeader(p.data, len(segment)), segment)) == 0xffff
+	return p.trusted || sum(slices.Concat(pseudoHeader(p.data, len(segment)), segment)) == 0xffff
 }
 
 // pseudoHeader returns what the checksum of TCP covers of an IPv4 header (RFC 9293, 3.1).

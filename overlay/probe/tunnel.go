@@ -1,7 +1,6 @@
 package probe
 
 import (
-	"context"
 	"encoding/binary"
 	"net"
 	"net/netip"
@@ -18,73 +17,69 @@ const (
 	ip4Header, ip6Header, udpHeader, vxlanHeader, etherHeader = 20, 40, 8, 8, 14
 )
 
-// Tunnel tests the tunnel between this node and its peers, whatever their networks' state. Its frames have VNI 0, which no network has.
+// Tunnel is the way of probes through the tunnel, whatever the state of the networks. Its frames have VNI 0, which no network has.
 type Tunnel struct {
-	// Device is the index of the tunnel device, and Port its UDP port.
+	// Device is the index of the tunnel device, or zero if there is none. Port is its UDP port.
 	Device int
 	Port   uint16
-	// Local is the address that peers know this node by.
-	Local netip.Addr
 	// Loopback is the index of lo, whose eBPF program sends the frames like those of containers. If it is zero, a UDP socket sends
 	// them, since routes lead only IP packets into a tunnel.
 	Loopback int
 	// Source is the address of that socket: the one that the routes into the tunnel have. If it is unset, the kernel chooses one, as it
 	// does for such routes.
 	Source netip.Addr
-	// Peers has the MTU of the path to each peer in bytes, or zero if there is no route.
-	Peers map[netip.Addr]int
 }
 
-// Run sends frames to each peer until ctx ends, and returns what arrived from them. The peers must do the same at the same time.
-// Errors of sending are ignored: what cannot be sent does not arrive, and the peer reports that.
-func (t Tunnel) Run(ctx context.Context) (map[netip.Addr]Arrival, error) {
-	frames, err := openSender()
+// sendsTCP reports whether this node can send a message of shapeTCP.
+func (t Tunnel) sendsTCP() bool { return t.Loopback != 0 }
+
+func (t Tunnel) send(out *senders, m message, peer netip.Addr) error {
+	switch {
+	case m.shape == shapeTCP:
+		return out.segments.Send(t.Loopback, etherType, tcpFrame(m))
+	case t.Loopback != 0:
+		return out.frames.Send(t.Loopback, etherType, tunnelFrame(m))
+	}
+	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: t.Source.AsSlice()})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer frames.Close()
-	segments, err := openOffloadingSender()
-	if err != nil {
-		return nil, err
+	defer conn.Close()
+	_, err = conn.WriteToUDPAddrPort(append([]byte{8, vxlanHeader - 1: 0}, tunnelFrame(m)...), netip.AddrPortFrom(peer, t.Port))
+	return err
+}
+
+// taps returns the places where accepted messages arrive. The packets that programs pass on to containers never get there.
+func (t Tunnel) taps() []tap {
+	if t.Device == 0 {
+		return nil
 	}
-	defer segments.Close()
-	send := map[netip.Addr]func(int, bool){}
-	for peer, mtu := range t.Peers {
-		frame := func(full bool) []byte { return tunnelFrame(message{t.Local, mtu, full, peer, t.Loopback != 0}) }
-		if t.Loopback != 0 {
-			send[peer] = func(_ int, full bool) {
-				if full {
-					_ = segments.Send(t.Loopback, etherType, tcpFrame(message{from: t.Local, to: peer}))
-				}
-				_ = frames.Send(t.Loopback, etherType, frame(full))
-			}
-			continue
-		}
-		conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: t.Source.AsSlice()})
-		if err != nil {
-			return nil, err
-		}
-		defer conn.Close()
-		send[peer] = func(_ int, full bool) {
-			_, _ = conn.WriteToUDPAddrPort(append([]byte{8, vxlanHeader - 1: 0}, frame(full)...), netip.AddrPortFrom(peer, t.Port))
-		}
+	return []tap{
+		{ifindex: t.Device, protocol: etherType},
+		{ifindex: t.Device, protocol: unix.ETH_P_IP, offset: ip4Header + tcpHeader, sourceAt: ip4Source, source: tcpSource},
 	}
+}
+
+// outerTaps returns the places where the tunnel's own packets arrive, before the firewall sees them.
+func outerTaps() []tap {
 	const headers = udpHeader + vxlanHeader + etherHeader
-	return exchange(ctx, t.Local, []tap{
-		{t.Device, etherType, 0, noteAccepted},
-		{t.Device, unix.ETH_P_ALL, ip4Header + tcpHeader, noteTCP},
-		{0, unix.ETH_P_IP, ip4Header + headers, func(a *seen, _ message, p received) { a.Source = netip.AddrFrom4([4]byte(p.data[12:])) }},
-		{0, unix.ETH_P_IPV6, ip6Header + headers, func(a *seen, _ message, p received) { a.Source = netip.AddrFrom16([16]byte(p.data[8:])) }},
-	}, send)
+	return []tap{{protocol: unix.ETH_P_IP, offset: ip4Header + headers}, {protocol: unix.ETH_P_IPV6, offset: ip6Header + headers}}
+}
+
+// Offsets of the source address in IP headers.
+const ip4Source, ip6Source = 12, 8
+
+// sourceOf returns the source address of a whole IP header.
+func sourceOf(packet []byte) netip.Addr {
+	if packet[0]>>4 == 4 {
+		return netip.AddrFrom4([4]byte(packet[ip4Source:]))
+	}
+	return netip.AddrFrom16([16]byte(packet[ip6Source:]))
 }
 
 // tunnelFrame returns an Ethernet frame that is addressed to no container.
 func tunnelFrame(m message) []byte {
-	length := 0
-	if m.full {
-		length = m.size - link.IPHeader(m.to) - udpHeader - vxlanHeader
-	}
-	return m.appendTo(probeHeader(), length)
+	return m.appendTo(probeHeader(), m.packetSize()-link.IPHeader(m.to)-udpHeader-vxlanHeader)
 }
 
 func probeHeader() []byte {

@@ -8,14 +8,14 @@ import (
 func TestFrameRoundTrip(t *testing.T) {
 	for addr, length := range map[string]int{"192.0.2.1": 1500 - 36, "2001:db8::1": 1500 - 56} {
 		local := netip.MustParseAddr(addr)
-		for _, full := range []bool{false, true} {
-			want := message{local, 1500, full, local.Next(), true}
+		for s := range shapeTCP {
+			want := message{local, 1500, s, local.Next(), true, roleRequest, 7, 8, 900}
 			frame := tunnelFrame(want)
 			if got, ok := parseMessage(frame[etherHeader:]); !ok || got != want {
 				t.Errorf("got %+v, want %+v", got, want)
 			}
-			if full && len(frame) != length {
-				t.Errorf("%s: a full frame has %d bytes, want %d", addr, len(frame), length)
+			if wanted := map[shape]int{shapeFull: length, shapeSized: length - 600}[s]; s != shapeSmall && len(frame) != wanted {
+				t.Errorf("%s: a frame of shape %d has %d bytes, want %d", addr, s, len(frame), wanted)
 			}
 		}
 	}
@@ -29,10 +29,20 @@ func TestFrameRoundTrip(t *testing.T) {
 // Earlier versions do not name the receiver, and fill their frames with zeros.
 func TestMessagesOfEarlierVersions(t *testing.T) {
 	const data = "meshd reaches \x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\xff\xff\xc0\x00\x02\x01\x00\x00\x05\xdc\x01"
-	want := message{from: netip.MustParseAddr("192.0.2.1"), size: 1500, full: true}
+	want := message{from: netip.MustParseAddr("192.0.2.1"), size: 1500, shape: shapeFull}
 	for _, zeros := range []int{11, 1400} {
 		if got, ok := parseMessage(append([]byte(data), make([]byte, zeros)...)); !ok || got != want {
 			t.Errorf("%d zeros: got %+v, want %+v", zeros, got, want)
 		}
 	}
+}
+
+func FuzzParseMessage(f *testing.F) {
+	f.Add(message{size: 1500, shape: shapeSized, role: roleResponse, length: 1 << 31}.appendTo(nil, 0))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		m, ok := parseMessage(data)
+		if again, _ := parseMessage(m.appendTo(nil, 0)); ok && (again.shape != m.shape || again.from != m.from || again.serial != m.serial) {
+			t.Errorf("%+v became %+v", m, again)
+		}
+	})
 }

@@ -9,6 +9,12 @@ import (
 // overlay/datapath/bpf/multicast.h.
 const RelayProtocol = 253
 
+// The hop limit tells the relay's packets from the probes between nodes, which have the same protocol.
+const (
+	RelayHopLimit = 1
+	ProbeHopLimit = 2
+)
+
 // Groups returns the destinations that stand for several hosts on any link: multicast, and the limited broadcast address.
 func Groups() []netip.Prefix {
 	return []netip.Prefix{netip.MustParsePrefix("224.0.0.0/4"), netip.MustParsePrefix("255.255.255.255/32"), netip.MustParsePrefix("ff00::/8")}

@@ -81,8 +81,8 @@ static __always_inline int from_node(struct __sk_buff *skb, __u32 vni, struct me
 		return drop(DROP_NOT_IP);
 	if (parse(skb, &p))
 		return skb->protocol == bpf_htons(ETH_P_PROBE) || skb->protocol == bpf_htons(ETH_P_RELAY) ? TC_ACT_OK : drop(DROP_NOT_IP);
-	if (!vni) /* a probe with TCP, which meshd has received already */
-		return TC_ACT_SHOT;
+	if (!vni) /* a probe with TCP: packet sockets receive it, and the node's stack ignores it */
+		return bpf_skb_change_type(skb, PACKET_OTHERHOST) ? TC_ACT_SHOT : TC_ACT_OK;
 	if (is_exit_frame(again(skb)))
 		return from_exit(again(skb), vni, from, &p);
 	clamp_mss(skb, p.v6);

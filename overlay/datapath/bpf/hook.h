@@ -26,6 +26,7 @@
 #define TC_ACT_SHOT 2
 #define TCX_NEXT (-1) /* clsact: TC_ACT_UNSPEC, the same meaning */
 #define PACKET_HOST 0
+#define PACKET_OTHERHOST 3
 
 /* Slots of mesh_stages. Keep in step with ../stages.go. */
 enum mesh_stage {

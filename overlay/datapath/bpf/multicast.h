@@ -17,7 +17,7 @@ static __always_inline int to_group(const struct iface *in, const struct packet 
 	return p->multicast || (!p->v6 && in->host_bits > 1 && p->dst.w[3] == (in->addr4.w[3] | hosts));
 }
 
-/* of_relay reports whether a packet from WireGuard was for the relay. */
+/* of_relay reports whether a packet from WireGuard was for the relay, or a probe of meshd. */
 static __always_inline int of_relay(struct __sk_buff *skb, const struct packet *p)
 {
 	__u8 next = 0;
