@@ -5,80 +5,113 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/google/shlex"
 )
 
 // rule is a line of "iptables -S".
 type rule struct {
-	text string
-	// options also has the further words of an option with several, such as "dst" of --match-set.
-	options map[string]option
-	target  string
+	text       string
+	chain      string
+	conditions []condition
+	target     string
+	// leaves is set for -g, after which the rest of the chain is skipped.
+	leaves  bool
+	comment string
 }
 
-type option struct {
-	value   string
-	negated bool
+// condition is an option of a rule that a packet must match.
+type condition struct {
+	// module is the extension that the option belongs to, or empty for those of iptables itself.
+	module, key string
+	values      []string
+	negated     bool
+}
+
+func (c condition) value() string { return strings.Join(c.values, " ") }
+
+func (c condition) String() string {
+	return strconv.FormatBool(!c.negated) + " " + c.module + " " + c.key + " " + c.value()
 }
 
 func (r rule) denies() bool {
-	return r.target == "DROP" || r.target == "REJECT" || r.target == "TARPIT"
+	return slices.Contains([]string{"DROP", "REJECT", "TARPIT", "NFQUEUE"}, r.target)
 }
 func (r rule) spares() bool { return r.target == "ACCEPT" || r.target == "RETURN" }
 
-// allows reports whether the condition of an option may hold. One that the rule does not have holds.
-func (r rule) allows(key string, holds func(value string) bool) bool {
-	o, has := r.options[key]
-	return !has || holds(o.value) != o.negated
-}
+func (r rule) isOurs() bool { return strings.HasPrefix(r.comment, "meshd") }
 
-// matches reports whether the rule may match the first packet of a client outside, under Docker and here, and whether it does so for the
-// same packets.
-func (r rule) matches(p Port, local []netip.Prefix) (docker, here, same bool) {
-	if !r.concernsClients(p, local) {
-		return false, false, true
+// option returns the value of an option that is not negated, or "".
+func (r rule) option(key string) string {
+	for _, c := range r.conditions {
+		if c.key == key && !c.negated {
+			return c.value()
+		}
 	}
-	docker = r.allowsPort(p.Target) && (r.options["-o"].negated || r.allows("-o", IsBridge))
-	here = r.allowsPort(p.Published) && r.allows("-o", func(string) bool { return false })
-	to, hasDestination := r.options["-d"]
-	if hasDestination && !to.negated && !overlaps(to.value, append(dockerPools(), local...)) {
-		return false, false, true
+	return ""
+}
+
+// prefix returns the subnet of the option -s or -d, or zero if there is none.
+func (r rule) prefix(key string) netip.Prefix {
+	p, _ := netip.ParsePrefix(r.option(key))
+	return p
+}
+
+// parse returns rules by chain. It ignores other lines.
+func parse(lines []string) map[string][]rule {
+	byChain := map[string][]rule{}
+	for _, line := range lines {
+		words, err := shlex.Split(line)
+		if err != nil || len(words) < 2 || words[0] != "-A" {
+			continue
+		}
+		r := rule{text: strings.TrimSpace(line), chain: words[1]}
+		r.parseOptions(words[2:])
+		byChain[r.chain] = append(byChain[r.chain], r)
 	}
-	namesContainer := hasDestination || IsBridge(r.options["-o"].value) || strings.Contains(r.options["--ctstate"].value, "DNAT")
-	for _, key := range []string{"dst", "dst,dst", "src,dst", "--dst-range", "--dst-type", "--ctreplsrc", "--ctreplsrcport", "--ctstatus"} {
-		_, has := r.options[key]
-		namesContainer = namesContainer || has
+	return byChain
+}
+
+func (r *rule) parseOptions(words []string) {
+	module := ""
+	for len(words) > 0 && r.target == "" { // the options after the target are its own
+		var c condition
+		c, words = cutOption(words)
+		switch {
+		case c.key == "-j" || c.key == "-g":
+			r.target, r.leaves = c.value(), c.key == "-g"
+		case c.key == "--comment":
+			r.comment = c.value()
+		case c.key == "-m":
+			module = c.value()
+			if !isPlainModule(module) { // it may have no options
+				r.conditions = append(r.conditions, condition{module: module})
+			}
+		default:
+			c.module = module
+			r.conditions = append(r.conditions, c)
+		}
 	}
-	return docker, here, docker == here && !namesContainer
 }
 
-// concernsClients is false if the rule is for another protocol or port, for later packets, or for what containers send.
-func (r rule) concernsClients(p Port, local []netip.Prefix) bool {
-	isNew := func(states string) bool { return strings.Contains(states, "NEW") || strings.Contains(states, "DNAT") }
-	return !r.ofContainers(local) && r.allows("--state", isNew) && (r.options["--ctstate"].negated || r.allows("--ctstate", isNew)) &&
-		r.allows("-p", func(protocol string) bool { return protocol == p.Protocol }) &&
-		r.allows("--ctorigdstport", func(list string) bool { return hasPort(list, p.Published) })
-}
-
-// ofContainers reports whether a rule is only for what containers send. Clients may also have addresses of the engine's pools, as at AWS.
-func (r rule) ofContainers(local []netip.Prefix) bool {
-	from, device := r.options["-s"], r.options["-i"]
-	if r.options["-d"].value+r.options["-o"].value != "" {
-		local = append(dockerPools(), local...)
+// cutOption returns the first option of some words, and the other words.
+func cutOption(words []string) (c condition, rest []string) {
+	c.negated = words[0] == "!" && len(words) > 1
+	if c.negated {
+		words = words[1:]
 	}
-	source, _ := netip.ParsePrefix(from.value)
-	covers := func(p netip.Prefix) bool { return p.Contains(source.Addr()) && source.Bits() >= p.Bits() }
-	return !device.negated && IsBridge(device.value) || !from.negated && slices.ContainsFunc(local, covers)
+	c.key, rest = words[0], words[1:]
+	isText := c.key == "--comment" || c.key == "--string" // it may begin with a dash
+	for len(rest) > 0 && (isText || !strings.HasPrefix(rest[0], "-") && rest[0] != "!") {
+		c.values, rest, isText = append(c.values, rest[0]), rest[1:], false
+	}
+	return c, rest
 }
 
-// closes reports whether a rule of INPUT denies a port, or some client, on purpose.
-func (r rule) closes(p Port) bool {
-	names := r.options["--dport"].value+r.options["--dports"].value+r.options["-s"].value != ""
-	return r.denies() && names && r.concernsClients(p, nil) && r.allowsPort(p.Published)
-}
-
-func (r rule) allowsPort(port uint32) bool {
-	listed := func(list string) bool { return hasPort(list, port) }
-	return r.allows("--dport", listed) && r.allows("--dports", listed) && r.allows("--ports", listed)
+// isPlainModule reports whether an extension only compares addresses, ports, states and the like. The others count packets, look into
+// them, or are unknown. They may decide differently for each packet of a connection.
+func isPlainModule(name string) bool {
+	return slices.Contains(strings.Fields("tcp udp multiport conntrack state comment set iprange geoip asn addrtype mac time icmp icmp6"), name)
 }
 
 // hasPort reports whether a list such as 80,8000:8010 has a port.
@@ -91,17 +124,40 @@ func hasPort(list string, port uint32) bool {
 	})
 }
 
+// hasAddr reports whether a subnet, a range such as 10.0.0.1-10.0.0.9, or an address has an address. ok is false for other texts, such as a
+// mask that is no prefix.
+func hasAddr(text string, a netip.Addr) (has, ok bool) {
+	if p, err := netip.ParsePrefix(text); err == nil {
+		return p.Contains(a), true
+	}
+	ends := strings.Split(text, "-")
+	first, _ := netip.ParseAddr(ends[0])
+	last, _ := netip.ParseAddr(ends[len(ends)-1])
+	return first.Compare(a) <= 0 && a.Compare(last) <= 0, first.IsValid() && last.IsValid()
+}
+
+// isDevice reports whether a name such as eth0 or eth+ matches a device.
+func isDevice(name, device string) bool {
+	prefix, wildcard := strings.CutSuffix(name, "+")
+	return device != "" && (name == device || wildcard && strings.HasPrefix(device, prefix))
+}
+
+// hasFlags evaluates the values of --tcp-flags for a segment with some flags, such as "SYN,ACK".
+func hasFlags(values []string, flags string) bool {
+	if len(values) != 2 {
+		return false
+	}
+	return !slices.ContainsFunc(strings.Split(values[0], ","), func(flag string) bool {
+		return strings.Contains(flags, flag) != strings.Contains(values[1], flag)
+	})
+}
+
 // IsBridge reports whether a device's name is one that the engine gives its bridges.
 func IsBridge(device string) bool {
-	return strings.HasPrefix(device, "docker") || strings.HasPrefix(device, "br-")
+	return strings.HasPrefix(device, "docker") || strings.HasPrefix(device, "br-") || device == "br+"
 }
 
-// dockerPools returns the ranges in which the engine chooses subnets first.
-func dockerPools() []netip.Prefix {
-	return []netip.Prefix{netip.MustParsePrefix("172.16.0.0/12"), netip.MustParsePrefix("fd00::/8")}
-}
-
-func overlaps(subnet string, others []netip.Prefix) bool {
-	p, err := netip.ParsePrefix(subnet)
-	return err != nil || slices.ContainsFunc(others, p.Overlaps) // a mask need not be a prefix
+// covers reports whether one of some subnets contains all of another.
+func covers(subnets []netip.Prefix, p netip.Prefix) bool {
+	return slices.ContainsFunc(subnets, func(s netip.Prefix) bool { return s.Contains(p.Addr()) && p.Bits() >= s.Bits() })
 }

@@ -1,18 +1,24 @@
-// Package userchain finds the rules in iptables' chain DOCKER-USER that do not treat a published port as they did under Docker.
+// Package userchain finds the rules in iptables' chain DOCKER-USER that treat tasks in another way than they treated Docker's containers.
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// Docker calls the chain from FORWARD, when a packet has the container's address and port. meshd calls it from INPUT, when the packet
-// still has those of the node. All conditions about the client mean the same in both places. The package only reads text, so that meshctl
-// can judge ports that are not yet published.
+// Docker calls the chain from FORWARD, for every packet from and to a container. Here it sees other packets:
+//
+//   - Of a connection to a published port, it sees only the first packet. It does so in INPUT, when that still has the address of the node
+//     and the published port.
+//   - A task's own connections pass FORWARD, but from another device and another subnet.
+//   - Packets between tasks do not pass it.
+//
+// The package follows each kind of packet through the chains, once as under Docker and once as here. It decides the conditions about the
+// container, and leaves open those about the other machine. A rule differs if it remains in only one of the two outcomes. The package only
+// reads text, so that meshctl can judge services that do not run yet.
 package userchain
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
-
-	"github.com/google/shlex"
 )
 
 const name, input = "DOCKER-USER", "INPUT"
@@ -21,10 +27,13 @@ const name, input = "DOCKER-USER", "INPUT"
 type Chain struct {
 	// Rules are those of this chain, of INPUT, and of the chains that they call, as "iptables -S" prints them.
 	Rules []string
-	// Called says that INPUT calls it for published ports.
-	Called bool
+	// Called says that it is called for published ports. Forwarded says that all their packets pass FORWARD, as on a node without eBPF.
+	Called    bool
+	Forwarded bool `json:",omitempty"`
 	// Local has the node's addresses, and the subnets of the engine's bridges.
 	Local []netip.Prefix
+	// Tasks has the subnets from which tasks call other machines, and Restricted the ranges that they cannot reach.
+	Tasks, Restricted []netip.Prefix `json:",omitempty"`
 }
 
 // Port is a published port. Protocol is "tcp" or "udp".
@@ -39,8 +48,11 @@ func RulesIn(text string) (rules []string) {
 	for chains := []string{name, input}; len(chains) > 0; chains = chains[1:] {
 		previous := ""
 		for _, r := range byChain[chains[0]] {
-			kind := strings.Replace(r.text, " -s "+r.options["-s"].value, " -s", 1)
-			if !strings.HasPrefix(r.options["--comment"].value, "meshd") && (kind != previous || !r.denies()) {
+			kind := r.text
+			if source := r.prefix("-s"); source.IsValid() && !source.Addr().IsPrivate() { // a private one may be a container's
+				kind = strings.Replace(r.text, " -s "+r.option("-s"), " -s", 1)
+			}
+			if (!r.isOurs() || r.chain == name) && (kind != previous || !r.denies()) {
 				rules = append(rules, r.text)
 			}
 			previous, chains = kind, append(chains, r.target)
@@ -52,89 +64,123 @@ func RulesIn(text string) (rules []string) {
 
 // Differing returns the rules that may decide about one of the ports in another way than under Docker, that have no effect on it, or
 // that open it although INPUT closes it.
-func (c Chain) Differing(ports []Port) (rules []string) {
-	byChain := parse(c.Rules)
-	for _, p := range ports {
-		w := walk{Chain: c, byChain: byChain, port: p, visited: map[string]bool{}}
-		for _, r := range w.differing(name, false) {
-			if !slices.Contains(rules, r) {
-				rules = append(rules, r)
+func (c Chain) Differing(ports []Port) []string {
+	j := c.newJudge()
+	for _, container := range j.containers() {
+		for _, p := range ports {
+			j.judgePort(container, p)
+		}
+	}
+	return j.found
+}
+
+// DifferingForTasks returns the rules that may decide about the connections that a task opens in another way than about a container's.
+func (c Chain) DifferingForTasks() []string {
+	j := c.newJudge()
+	for _, container := range j.containers() {
+		j.compare(outgoing(container), outgoing(j.task))
+		j.compare(incoming(container), incoming(j.task))
+	}
+	j.judgeRulesBetweenContainers()
+	return j.found
+}
+
+// Destinations returns the ranges that some of Chain.Rules deny.
+func Destinations(rules []string) (ranges []string) {
+	for _, list := range parse(rules) {
+		for _, r := range list {
+			if to := r.prefix("-d"); to.IsValid() && r.denies() {
+				ranges = append(ranges, to.String())
 			}
 		}
 	}
-	return rules
+	slices.Sort(ranges)
+	return slices.Compact(ranges)
 }
 
-// walk follows the first packet of a client outside through the chains.
-type walk struct {
+// judge collects the differing rules of a Chain.
+type judge struct {
 	Chain
-	byChain map[string][]rule
-	port    Port
-	visited map[string]bool
+	chains chains
+	// rules are those that DOCKER-USER has or leads to, and input those of INPUT.
+	rules, input []rule
+	// bridges has the subnets of the engine's bridges, and node the node's addresses.
+	bridges, node []netip.Prefix
+	ipv6          bool
+	task          end
+	found         []string
 }
 
-// differing returns such rules of a chain. A rule that only accepts matters if one after it denies, also in the calling chains.
-func (w walk) differing(chain string, deniedLater bool) (rules []string) {
-	if w.visited[chain] {
-		return nil
-	}
-	w.visited[chain] = true
-	for _, r := range slices.Backward(w.byChain[chain]) {
-		docker, here, same := r.matches(w.port, w.Local)
-		if !docker && (!here || !w.Called) {
-			continue
+// taskDevice stands for the node's end of any task's interface.
+const taskDevice = "mv0123456789abc"
+
+func isTaskDevice(name string) bool { return strings.HasPrefix(name, "mv") }
+
+func (c Chain) newJudge() *judge {
+	j := &judge{Chain: c, chains: parse(c.Rules), node: []netip.Prefix{}}
+	j.rules, j.input = j.chains.reachable(name), j.chains.reachable(input)
+	j.ipv6 = slices.ContainsFunc(j.rules, func(r rule) bool { return r.prefix("-s").Addr().Is6() || r.prefix("-d").Addr().Is6() })
+	for _, p := range c.Local {
+		if p.IsSingleIP() {
+			j.node = append(j.node, p)
+		} else {
+			j.bridges = append(j.bridges, p)
 		}
-		denies := w.leadsTo(r, rule.denies, map[string]bool{})
-		switch {
-		case !w.Called && r.denies(), w.Called && !same && (denies || deniedLater && w.leadsTo(r, rule.spares, map[string]bool{})):
-			rules = append(rules, r.text)
-		case w.Called && here && r.target == "ACCEPT" && w.inputCloses():
-			rules = append(rules, r.text)
-		case w.byChain[r.target] != nil:
-			rules = append(rules, w.differing(r.target, deniedLater)...)
-		}
-		deniedLater = deniedLater || denies
 	}
-	return rules
+	j.task = end{device: taskDevice, addr: j.addrIn(c.Tasks, "10.255.0.0/16", "fdff::/64")}
+	return j
 }
 
-// inputCloses reports whether INPUT has a rule against the port. One in DOCKER-USER that accepts a packet would overrule it.
-func (w walk) inputCloses() bool {
-	return w.leadsTo(rule{target: input}, func(r rule) bool { return r.closes(w.port) }, map[string]bool{})
+// addrIn returns an address in the first of some subnets that has the chain's IP version, or else in one of the defaults.
+func (j *judge) addrIn(subnets []netip.Prefix, default4, default6 string) netip.Addr {
+	subnets = append(slices.Clip(subnets), netip.MustParsePrefix(default4), netip.MustParsePrefix(default6))
+	i := slices.IndexFunc(subnets, func(p netip.Prefix) bool { return p.IsValid() && p.Addr().Is6() == j.ipv6 })
+	return subnets[i].Addr().Next().Next()
 }
 
-// leadsTo reports whether a rule is of some kind, or calls one that is. It skips the chains that it has seen.
-func (w walk) leadsTo(r rule, kind func(rule) bool, seen map[string]bool) bool {
-	if kind(r) || seen[r.target] {
-		return kind(r)
-	}
-	seen[r.target] = true
-	return slices.ContainsFunc(w.byChain[r.target], func(inner rule) bool { return w.leadsTo(inner, kind, seen) })
-}
-
-// parse returns rules by chain. It ignores other lines.
-func parse(lines []string) map[string][]rule {
-	byChain := map[string][]rule{}
-	for _, line := range lines {
-		words, err := shlex.Split(line)
-		if err != nil || len(words) < 2 || words[0] != "-A" {
-			continue
-		}
-		r := rule{text: strings.TrimSpace(line), options: map[string]option{}}
-		for i := 2; i < len(words); i++ {
-			key, o := words[i], option{negated: words[i-1] == "!"}
-			if i+1 < len(words) && isValueOf(key, words[i+1]) {
-				i++
-				o.value = words[i]
+// containers returns a container for each bridge and each address that the rules name, and one that no rule names alone.
+func (j *judge) containers() (all []end) {
+	const maxKinds = 8
+	devices, addrs := []string{"br-0123456789abc"}, []netip.Addr{j.addrIn(j.bridges, "172.18.0.0/16", "fd00::/64")}
+	for _, r := range j.rules {
+		for _, c := range r.conditions {
+			device := strings.Replace(c.value(), "+", "0", 1)
+			if (c.key == "-i" || c.key == "-o") && IsBridge(device) && !slices.Contains(devices, device) && len(devices) < maxKinds {
+				devices = append(devices, device)
 			}
-			r.options[key] = o
+			if a := j.containerIn(c, r); a.IsValid() && !slices.Contains(addrs, a) && len(addrs) < maxKinds {
+				addrs = append(addrs, a)
+			}
 		}
-		r.target = r.options["-j"].value + r.options["-g"].value
-		byChain[words[1]] = append(byChain[words[1]], r)
 	}
-	return byChain
+	for _, device := range devices {
+		for _, a := range addrs {
+			all = append(all, end{device: device, addr: a})
+		}
+	}
+	return all
 }
 
-func isValueOf(key, word string) bool {
-	return key == "--comment" || strings.HasPrefix(key, "-") && !strings.HasPrefix(word, "-") && word != "!"
+// containerIn returns the address of a container that a condition names, or zero. Clients may also have addresses of the engine's pools,
+// as at AWS. So a source there is a container's only if the rule is about where it sends to.
+func (j *judge) containerIn(c condition, r rule) netip.Addr {
+	first, _, _ := strings.Cut(c.value(), "-")
+	p, err := netip.ParsePrefix(first)
+	if a, _ := netip.ParseAddr(first); err != nil {
+		p = netip.PrefixFrom(a, a.BitLen())
+	}
+	isSource := c.key == "-s" || c.key == "--src-range" || c.key == "--ctorigsrc"
+	isDestination := c.key == "-d" || c.key == "--dst-range" || c.key == "--ctreplsrc"
+	inPool := covers([]netip.Prefix{netip.MustParsePrefix("172.16.0.0/12"), netip.MustParsePrefix("fd00::/8")}, p) && !covers(j.Tasks, p)
+	mayBeInPool := isDestination || cmp.Or(r.option("-d"), r.option("-o")) != ""
+	if (isSource || isDestination) && (covers(j.bridges, p) || inPool && mayBeInPool) {
+		return p.Addr()
+	}
+	return netip.Addr{}
+}
+
+func (j *judge) report(r rule) {
+	if !slices.Contains(j.found, r.text) {
+		j.found = append(j.found, r.text)
+	}
 }

@@ -92,8 +92,7 @@ func (f Defaults) add(c *nftables.Conn, t foreignTable, owned bool) error {
 		return err
 	}
 	bases := t.bases()
-	returnsEarly := func(s step) bool { return s.verdict == returns && (s.some || s.byDevice) } // such packets miss the rules of PutAccept
-	if t.hasUserChain(bases) && !slices.ContainsFunc(rules[userChain], returnsEarly) {
+	if t.hasUserChain(bases) && !returnsEarly(rules[userChain]) {
 		delete(bases, forwardChain)
 	}
 	if t.Name == filterTable && t.Family != table.INet {
@@ -102,6 +101,12 @@ func (f Defaults) add(c *nftables.Conn, t foreignTable, owned bool) error {
 	delete(rules, userChain) // PutAccept's
 	f.inspect(rules, bases, owned, t.opening)
 	return nil
+}
+
+// returnsEarly reports whether packets may leave DOCKER-USER before the rules of PutAccept, which only a closing RETURN follows.
+func returnsEarly(chain []step) bool {
+	i := slices.IndexFunc(chain, func(s step) bool { return s.verdict == returns })
+	return i >= 0 && (i < len(chain)-1 || chain[i].some || chain[i].byDevice)
 }
 
 func (t foreignTable) opening(chain string) Opening {

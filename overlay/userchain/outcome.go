@@ -1,0 +1,157 @@
+package userchain
+
+import (
+	"slices"
+	"strings"
+)
+
+// outcome is what remains of the chains for one kind of packet: the rules that may deny or spare it, in order.
+type outcome struct {
+	steps []step
+	// final is the step that decides about all remaining packets, or nil.
+	final *step
+}
+
+// step is a rule that may decide about a packet.
+type step struct {
+	// path has the rules that call its chain, and then the rule itself.
+	path []rule
+	// open has the conditions of the path that the packet leaves open. unsure is set if one of them is unknown.
+	open   []condition
+	unsure bool
+}
+
+func (s step) rule() rule { return s.path[len(s.path)-1] }
+
+// equals reports whether two steps have the same effect.
+func (s step) equals(other step) bool {
+	return !s.unsure && !other.unsure && s.rule().denies() == other.rule().denies() && s.conditions() == other.conditions()
+}
+
+func (s step) conditions() string {
+	texts := make([]string, len(s.open))
+	for i, c := range s.open {
+		texts[i] = c.String()
+	}
+	slices.Sort(texts)
+	return strings.Join(texts, "\n")
+}
+
+// extended returns the step with one more rule on its path. ok is false if the packet cannot match that rule.
+func (s step) extended(r rule, p packet) (next step, ok bool) {
+	next = step{append(slices.Clip(s.path), r), slices.Clip(s.open), s.unsure}
+	for _, c := range r.conditions {
+		switch p.test(c, r) {
+		case fails:
+			return next, false
+		case unknown:
+			next.open, next.unsure = append(next.open, c), true
+		case depends:
+			next.open = append(next.open, c)
+		}
+	}
+	return next, true
+}
+
+// appliesTo reports whether another packet can match all rules of the step's path, under the same conditions.
+func (s step) appliesTo(p packet) bool {
+	var same step
+	for _, r := range s.path {
+		next, matches := same.extended(r, p)
+		if !matches {
+			return false
+		}
+		same = next
+	}
+	return s.equals(same)
+}
+
+// chains has rules by the name of their chain.
+type chains map[string][]rule
+
+// reachable returns the rules of a chain, and of all that it leads to.
+func (all chains) reachable(chain string) (rules []rule) {
+	seen := map[string]bool{}
+	for next := []string{chain}; len(next) > 0; next = next[1:] {
+		if seen[next[0]] {
+			continue
+		}
+		seen[next[0]] = true
+		for _, r := range all[next[0]] {
+			rules, next = append(rules, r), append(next, r.target)
+		}
+	}
+	return rules
+}
+
+// maxVisits limits the rules that one packet visits. Chains that call each other many times would take exponential time.
+const maxVisits = 10_000
+
+// follow returns the outcome for a packet that enters a chain. It has no steps after the last one that denies.
+func (all chains) follow(p packet, chain string) outcome {
+	w := walk{chains: all, packet: p}
+	w.visit(chain, step{})
+	for len(w.steps) > 0 && !w.steps[len(w.steps)-1].rule().denies() {
+		w.steps = w.steps[:len(w.steps)-1]
+	}
+	return w.outcome
+}
+
+type walk struct {
+	outcome
+	chains chains
+	packet packet
+	visits int
+}
+
+// visit adds the steps of a chain. It reports whether all packets that enter it are decided about.
+func (w *walk) visit(chain string, caller step) (decided bool) {
+	if slices.ContainsFunc(caller.path, func(r rule) bool { return r.chain == chain }) {
+		return false
+	}
+	for _, r := range w.chains[chain] {
+		w.visits++
+		s, matches := caller.extended(r, w.packet)
+		if !matches || w.visits > maxVisits {
+			continue
+		}
+		always := len(s.open) == len(caller.open)
+		returns := r.target == "RETURN" && len(caller.path) > 0
+		switch {
+		case returns && always:
+			return false
+		case r.denies() || r.spares():
+			w.steps = append(w.steps, s)
+			if len(s.open) == 0 {
+				w.final = &s
+			}
+			if always {
+				return true
+			}
+		default:
+			if decided = w.visit(r.target, s); always && (decided || r.leaves) {
+				return decided
+			}
+		}
+	}
+	return false
+}
+
+// lacking returns the steps that another outcome lacks.
+func (o outcome) lacking(in outcome) []step {
+	return slices.DeleteFunc(slices.Clone(o.steps), func(s step) bool { return slices.ContainsFunc(in.steps, s.equals) })
+}
+
+// blame returns the rule because of which another packet, with another outcome, does not get the same step.
+func (s step) blame(own, other packet, otherOutcome outcome) rule {
+	for _, r := range s.path {
+		first, _ := step{}.extended(r, own)
+		if second, matches := (step{}).extended(r, other); !matches || !first.equals(second) {
+			return r
+		}
+	}
+	if final := otherOutcome.final; final != nil && !final.rule().isOurs() {
+		return final.rule()
+	}
+	return s.rule()
+}
