@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"os/exec"
 	"slices"
 	"strings"
 	"syscall"
@@ -43,6 +44,7 @@ func TestDashboard(t *testing.T) {
 		})
 	})
 	t.Run("a manager restarts", func(t *testing.T) { testLostConnection(s, p.sub(t)) })
+	t.Run("a link breaks", func(t *testing.T) { testLinkBreaks(s, p.sub(t)) })
 	t.Run("a node fails", func(t *testing.T) { testNodeFails(s, p.sub(t)) })
 }
 
@@ -335,6 +337,24 @@ func testLostConnection(s *scene, p *page) {
 	}
 	p.miss("Connection lost")
 	p.see("3 of 3 nodes ready")
+}
+
+func testLinkBreaks(s *scene, p *page) {
+	nft := func(command string) {
+		if err := s.lab.Exec("node3", exec.Command("nft", command)); err != nil {
+			p.t.Fatal(err)
+		}
+	}
+	p.open("nodes")
+	p.click("node2")
+	p.match("tr", `node3 ok (direct|tunnel) [\d.]+ ms 0 % 1500`)
+	nft("table inet narrow { chain in { type filter hook input priority 0; udp dport 4789 meta length > 1400 drop; }; }")
+	defer nft("delete table inet narrow")
+	eventually.Within(2*time.Minute).Every(time.Second).True(p.t, "the page explains the link", func() bool {
+		return strings.Contains(p.text(), "node2 -> node3: small packets arrive")
+	})
+	p.match(".failed", "set the MTU")
+	p.match("table[aria-label^=Paths] tbody tr:first-child:has(.mark.error)", `node3 broken \w+ [\d.]+ ms 0 % 1400`)
 }
 
 func testNodeFails(s *scene, p *page) {

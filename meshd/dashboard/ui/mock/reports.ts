@@ -1,8 +1,9 @@
-// Routes, volumes and usage of the made-up cluster.
+// Routes, paths, volumes and usage of the made-up cluster.
 
 import type { ProxyStatus } from "../src/data/routes"
-import type { Service } from "../src/data/types"
+import type { Node, Service } from "../src/data/types"
 import type { UsageReport } from "../src/data/usage"
+import type { Peer } from "../src/pages/peers"
 import type { Volume } from "../src/pages/volumes"
 import { ago, random, type State, tasksOf } from "./cluster"
 
@@ -23,6 +24,20 @@ export const routesOf = (state: State): ProxyStatus => ({
     })),
   ),
 })
+
+export const peersOf = (state: State, self: string | undefined): Peer[] =>
+  [...state]
+    .filter(([key]) => key.startsWith("node/") && key !== `node/${self}`)
+    .map(([, n]) => n as Node)
+    .map(n => ({
+      Node: n.id,
+      Hostname: n.name,
+      Addr: n.addr,
+      Path: "tunnel",
+      State: "ok",
+      RoundTrip: 400_000,
+      MTU: 1500,
+    }))
 
 export const volumesOf = (state: State): Volume[] =>
   servicesOf(state)

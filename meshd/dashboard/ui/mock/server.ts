@@ -8,7 +8,7 @@ import type { Service } from "../src/data/types"
 import { activityOf, requestsOf } from "./activity"
 import { empty, large, medium, type State, small, tasksOf } from "./cluster"
 import { events, inspect, logFrame, update } from "./docker"
-import { routesOf, usageOf, volumesOf } from "./reports"
+import { peersOf, routesOf, usageOf, volumesOf } from "./reports"
 import { mergedLogs, stackReply } from "./stacks"
 
 const port = Number(process.env.PORT ?? 8090)
@@ -98,6 +98,7 @@ async function api(request: IncomingMessage, response: ServerResponse, path: str
   if (path === "mesh/volumes") return json(response, volumesOf(state))
   if (path === "mesh/usage") return json(response, usageOf(state, params.get("service")))
   if (path === "events") return response.end(events(state))
+  if (path.endsWith("/net/peers")) return json(response, peersOf(state, path.split("/")[2]))
   if (path === "mesh/net/checks") {
     const hosts = ["node1", "node2", "node3"]
     const ejected = [

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks"
 import { NodeActions } from "../actions/node"
 import { loads, useActivity } from "../data/activity"
-import { hasRole } from "../data/api"
+import { hasRole, session } from "../data/api"
 import { byName, bytes, count, memory, number, percent } from "../data/format"
 import { healthOfNode } from "../data/health"
 import { live } from "../data/state"
@@ -17,6 +17,7 @@ import { Ago } from "../parts/time"
 import { link } from "../route"
 import { Gone } from "./gone"
 import { roleOf, share } from "./nodes"
+import { Peers } from "./peers"
 import { Problems } from "./problem"
 
 export function NodePage({ id }: { id: string }) {
@@ -39,6 +40,7 @@ export function NodePage({ id }: { id: string }) {
       <Section title="Tasks">
         <NodeTasks id={id} />
       </Section>
+      {session.value?.stacks === undefined && live.node.value.size > 1 && <Peers id={id} />}
       <Section title="About this node">
         <Facts
           facts={{
