@@ -179,6 +179,8 @@ func (c Config) recordFile() string   { return filepath.Join(c.StateDir, "connec
 func (c Config) logsDir() string      { return filepath.Join(c.StateDir, "logs") }
 func (c Config) imagesDir() string    { return filepath.Join(c.StateDir, "images") }
 func (c Config) volumesFile() string  { return filepath.Join(c.StateDir, "volumes.json") }
+func (c Config) proofFile() string    { return filepath.Join(c.StateDir, "trial.json") }
+func (c Config) hadEBPFFile() string  { return filepath.Join(c.StateDir, "had-ebpf") }
 func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver") }
 func (c Config) namesFile() string    { return filepath.Join(c.RunDir, "names.json") }
 func (c Config) meterFile() string    { return filepath.Join(c.RunDir, "meter.json") }

@@ -70,6 +70,7 @@ import (
 	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/meshd/dataplane/wake"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
+	"github.com/meshd/meshd/meshd/doctor/linkwatch"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/floating"
 	"github.com/meshd/meshd/meshd/host/firewall"
@@ -140,6 +141,7 @@ type Daemon struct {
 	waker    *wake.Waker
 	held     *wake.Holder
 	limits   *dataplane.KernelLimits
+	links    *linkwatch.Watcher
 
 	credentials *credentials.Helpers
 }
@@ -270,7 +272,9 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet, Erase: d.record.Erase,
 		ForgetProjects: engine.Projects.Forget,
 	})
+	d.links = d.newLinkWatcher()
 	d.Examiner = selftest.New(ctx, selftest.Config{
+		Links: d.links, ProofFile: cfg.proofFile(), Version: cfg.Version,
 		Node: d.Node, Dataplane: d.data, Overlay: d.overlay, Runner: engine, Datapath: path, Balancer: d.edge.Why, Gateway: d.gateway.Failure,
 		StateDir: cfg.StateDir, Engine: cfg.Engine, Ports: cfg.ports(), BesideSwarm: cfg.BesideSwarm, PublishOn: cfg.PublishOn, Logger: cfg.Logger,
 	})
@@ -284,7 +288,8 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			Maps: func() ([]observe.MapFill, error) { return dataplane.MapFills(d.overlay, d.edge) }, Proxy: d.proxy.Metrics,
 			Tables:     func() (map[string]conntable.Status, error) { return dataplane.ConnectionTables(d.edge, d.policy) },
 			Limits:     d.readLimits,
-			UserChains: path.UserChains,
+			UserChains: func() (report.UserChains, error) { return d.data.UserChains(path) },
+			Peers:      d.links.Peers,
 			EngineDirs: engine.EngineDirs,
 			Inside:     d.data.Inside,
 			Redirects:  d.calls.Redirects,
@@ -334,7 +339,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 			RunDir: cfg.RunDir, Logger: cfg.Logger,
 		},
 		Policy:         dataplane.PolicyConfig{StateDir: cfg.StateDir, Lookups: d.resolver.Lookups, Record: d.record.Record},
-		BypassFirewall: cfg.BypassFirewall,
+		BypassFirewall: cfg.BypassFirewall, HadEBPF: cfg.hadEBPFFile(),
 	})
 	if err != nil {
 		return path, err
@@ -385,7 +390,8 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runtime) (*api.Server, error)
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)
 		},
-		Observer: d.observer, Examiner: d, TryContainer: d.TryContainer, HTTPStatus: d.proxy.Status, GossipPort: cfg.ports().Gossip, WireGuardPort: cfg.ports().WireGuard,
+		Observer: d.observer, Examiner: d, TryContainer: d.TryContainer, CheckLinks: d.links.Check,
+		HTTPStatus: d.proxy.Status, GossipPort: cfg.ports().Gossip, WireGuardPort: cfg.ports().WireGuard,
 		GivenPorts: cfg.ports().Given, AnyOrigin: cfg.InsecureTCP, AllowNodes: d.firewall.Allow, HTTPCommand: d.proxy.Command, Record: d.record,
 		Reconnect: d.Reconnect, WhySilent: d.WhySilent, PreferOffline: cfg.PreferOffline,
 		HasDockerSocket: func() bool { return machine.HasDockerSocket(cfg.Engine) },
@@ -406,7 +412,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	calls.HandleFunc("GET "+recent.Path, d.proxy.ServeRecent)
 	calls.Handle(disk.OrderPath, d.disk)
 	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.Puller.KeepImage))
-	for _, path := range []string{"check", "flows", "trace", "doctor", "try", "activity", "volumes", "containers", "unmounted", "bundle"} {
+	for _, path := range []string{"check", "flows", "peers", "trace", "doctor", "try", "activity", "volumes", "containers", "unmounted", "bundle"} {
 		calls.Handle("GET "+report.NetPath+path, d.api)
 	}
 	calls.Handle("POST "+demand.NodePath, rpc.Handler(d.meter.Report))
@@ -436,17 +442,19 @@ func (d *Daemon) serveAddresses(w http.ResponseWriter, _ *http.Request) {
 // monitor returns node.Config.Monitor.
 func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
 	return func(ctx context.Context, n *node.Node) {
+		var others sync.WaitGroup
+		defer others.Wait()
+		others.Go(func() { selftest.Prove(ctx, d.Examiner, n) })
+		others.Go(func() { d.links.Run(ctx) })
 		if n.Manager != nil {
-			var copier sync.WaitGroup
-			defer copier.Wait()
-			copier.Go(func() { survey.Copy(ctx, d.record, n.Manager) })
+			others.Go(func() { survey.Copy(ctx, d.record, n.Manager) })
 			defer d.users.Attach(n.Manager, n.Record().NodeID)()
 		}
 		conditions.Run(ctx, conditions.Sources{
 			Dirs: func() []string { return append(d.runner.EngineDirs(), cfg.StateDir) }, Statfs: unix.Statfs, API: d.users.Look,
 			Ping: d.runner.Engine.Ping, Vitals: d.proxy.Vitals, Maps: d.observer.Maps, Tables: d.observer.Tables,
 			Dataplane: d.data, Certificate: n.Keeper, Manager: n.Manager != nil,
-			Machine: n.Conditions, Peers: n.Liveness.Peers(),
+			Machine: n.Conditions, Peers: n.Liveness.Peers(), Links: d.links,
 			Intruders: n.Agent.Intruders, ReplacedDirectories: n.Agent.ReplacedDirectories,
 			Largest: d.runner.Largest,
 			View:    d.data.View, Traffic: d.edge.Traffic, Lookups: d.resolver.Forwarded,

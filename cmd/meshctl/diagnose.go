@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
@@ -81,7 +82,7 @@ func netCommand(dockerCLI command.Cli) *cobra.Command {
 		Use: "net", Short: "Inspect the network of this node", Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	root.AddCommand(netCheck(dockerCLI), netTrace(dockerCLI), netFlows(dockerCLI))
+	root.AddCommand(netCheck(dockerCLI), netTrace(dockerCLI), netFlows(dockerCLI), netPeers(dockerCLI))
 	return root
 }
 
@@ -145,6 +146,22 @@ func netFlows(dockerCLI command.Cli) *cobra.Command {
 	return cmd
 }
 
+func netPeers(dockerCLI command.Cli) *cobra.Command {
+	var format string
+	cmd := &cobra.Command{
+		Use:   "peers [OPTIONS] [NODE]",
+		Short: "Show the paths from a node to the others",
+		Long: "Show the path from a node to each other node, with its round-trip time, loss and usable MTU. Nodes probe these paths\n" +
+			"all the time. Without NODE, show those of this node.",
+		Args: cli.RequiresMaxArgs(1), ValidArgsFunction: completeNodes(dockerCLI),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return diagnose.Peers(cmd.Context(), dockerCLI, strings.Join(args, ""), format)
+		},
+	}
+	cmd.Flags().StringVar(&format, "format", "table", formatUsage)
+	return cmd
+}
+
 // taskCommand returns the commands for single tasks.
 func taskCommand(dockerCLI command.Cli) *cobra.Command {
 	root := &cobra.Command{
@@ -178,5 +195,19 @@ func completeTasks(dockerCLI command.Cli) cobra.CompletionFunc {
 			ids = append(ids, cobra.CompletionWithDesc(t.ID, string(t.Status.State)))
 		}
 		return ids, cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+func completeNodes(dockerCLI command.Cli) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+		found, err := dockerCLI.Client().NodeList(cmd.Context(), client.NodeListOptions{})
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveError
+		}
+		var names []string
+		for _, n := range found.Items {
+			names = append(names, n.Description.Hostname)
+		}
+		return names, cobra.ShellCompDirectiveNoFileComp
 	}
 }

@@ -35,10 +35,12 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - --- --- yyy y 200 GET /mesh/net/checks
 - --- --- yyy y 501 GET /mesh/net/denials
 - --- --- yyy y 200 GET /mesh/net/flows
+- --- --- yyy y 200 GET /mesh/net/peers
 - --- --- yyy y 200 GET /mesh/net/lags
 - --- --- yyy y 200 GET /mesh/net/trace?from=a&to=b
 - --- --- yyy y 200 GET /mesh/nodes/node1/net/check
 - --- --- yyy y 200 GET /mesh/nodes/node1/net/flows
+- --- --- yyy y 200 GET /mesh/nodes/node1/net/peers
 - --- --- yyy y 200 GET /mesh/nodes/node1/net/trace
 
 - yyy yyy yyy y 200 GET /services

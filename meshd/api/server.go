@@ -117,6 +117,8 @@ type Config struct {
 	View func() agent.View
 	// TryContainer tests the network from inside a container on this node. It may be nil.
 	TryContainer func(context.Context) ([]report.Finding, error)
+	// CheckLinks probes the paths to some other nodes. It may be nil.
+	CheckLinks func(context.Context) []report.Finding
 	// AllowNodes opens this node's firewall for machines that are about to join.
 	AllowNodes func([]netip.Addr) error
 	// Reconnect brings this node back into its cluster. WhySilent calls another node, and returns why that fails, or "". Both may be nil.
@@ -200,7 +202,10 @@ func New(c Config) *Server {
 		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e, UnmountedData: c.UnmountedData}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
 		(&dataplane.Handlers{Node: c.Node, Observer: c.Observer}).Routes(),
-		(&doctor.Handlers{Node: c.Node, Examiner: c.Examiner, WhySilent: c.WhySilent, TryContainer: c.TryContainer, Proxy: proxy, Ports: ports}).Routes(),
+		(&doctor.Handlers{
+			Node: c.Node, Examiner: c.Examiner, WhySilent: c.WhySilent, TryContainer: c.TryContainer, CheckLinks: c.CheckLinks,
+			Proxy: proxy, Ports: ports,
+		}).Routes(),
 		(&policies.Handlers{Node: c.Node, Record: c.Record, Queue: queue}).Routes(),
 		(&backups.Handlers{Node: c.Node, Version: c.Version}).Routes(),
 		bundle.Handlers{Node: c.Node, Version: c.Version, View: c.View, Route: s.route}.Routes(),

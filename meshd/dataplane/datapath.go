@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 
 	"github.com/meshd/meshd/internal/conntable"
+	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/ipvs/nat"
@@ -26,6 +28,8 @@ type Datapath struct {
 	Admit bool
 	// Direct reports whether this node accepts packets from nodes on the same link without VXLAN.
 	Direct bool
+	// LostEBPF reports that the node has had eBPF, and that nobody has asked for the driver without it.
+	LostEBPF bool
 }
 
 // String returns a description for users.
@@ -48,6 +52,8 @@ type KernelConfig struct {
 	Policy   PolicyConfig
 	// BypassFirewall lets published ports ignore the host's packet filter.
 	BypassFirewall bool
+	// HadEBPF is a file that exists once the node has run with eBPF. It is optional.
+	HadEBPF string
 }
 
 // OpenKernel opens the overlay, the load balancer and the filter that fit the kernel, and takes over the state that an earlier process left.
@@ -68,7 +74,24 @@ func OpenKernel(cfg KernelConfig) (k Kernel, err error) {
 		}
 	}
 	k.Path.log(cfg.Overlay.Logger, cfg.BypassFirewall)
+	k.Path.LostEBPF = cfg.noteDriver(k.Path.Driver)
 	return k, nil
+}
+
+// noteDriver updates the file HadEBPF, and reports whether the node has lost eBPF. It ignores errors, since the file only causes a problem.
+func (cfg KernelConfig) noteDriver(driver overlay.Driver) (lost bool) {
+	_, err := os.Stat(cfg.HadEBPF)
+	had := err == nil
+	switch {
+	case cfg.HadEBPF == "":
+	case driver != overlay.DriverBridge && !had:
+		_ = durable.WriteFile(cfg.HadEBPF, nil)
+	case cfg.Overlay.Driver == overlay.DriverBridge:
+		_ = os.Remove(cfg.HadEBPF)
+	default:
+		return had && driver == overlay.DriverBridge
+	}
+	return false
 }
 
 func (cfg KernelConfig) open(driver overlay.Driver, why string) (Kernel, error) {

@@ -10,14 +10,21 @@ import (
 	"github.com/meshd/meshd/overlay/userchain"
 )
 
-// UserChains returns the chains DOCKER-USER that may deny packets. Without eBPF there are none to judge: packets pass FORWARD,
-// as in Docker.
-func (d Datapath) UserChains() (chains report.UserChains, err error) {
-	if d.Driver == overlay.DriverBridge {
-		return nil, nil
+// UserChains returns the chains DOCKER-USER that may deny packets.
+func (d *Dataplane) UserChains(path Datapath) (chains report.UserChains, err error) {
+	common := userchain.Chain{Forwarded: path.Driver == overlay.DriverBridge}
+	for _, n := range d.View().Networks {
+		if n.Ingress {
+			common.Restricted = n.Restricted
+			for _, s := range n.Subnets {
+				common.Tasks = append(common.Tasks, s.Prefix)
+			}
+		}
 	}
 	err = firewall.UserRules(func(called bool, rules string) {
-		chains = append(chains, userchain.Chain{Rules: userchain.RulesIn(rules), Called: called, Local: localPrefixes()})
+		chain := common
+		chain.Rules, chain.Called, chain.Local = userchain.RulesIn(rules), called || chain.Forwarded, localPrefixes()
+		chains = append(chains, chain)
 	})
 	slices.SortFunc(chains, func(a, b userchain.Chain) int { return slices.Compare(a.Rules, b.Rules) })
 	return chains, err

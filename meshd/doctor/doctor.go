@@ -29,6 +29,29 @@ const (
 	Unseen  = report.Unseen
 )
 
+// Names of checks that problems treat in a way of their own.
+const (
+	CheckDataPath   = "data path"
+	CheckEncryption = "encryption"
+	CheckTaskRules  = "egress rules"
+	CheckTrial      = "own network"
+)
+
+// WayOut returns the advice for the problem that a node fails a check, or "" if only the doctor has any.
+func WayOut(check, node string) string {
+	const bridge = "add --datapath=bridge to MESHD_FLAGS in /etc/default/meshd and restart meshd"
+	switch check {
+	case CheckDataPath:
+		return "boot " + node + " with its earlier kernel and settings. To go on without eBPF, " + bridge
+	case CheckTaskRules:
+		return report.AdviceForTasks(nil)
+	case CheckTrial:
+		return "on " + node + ", `meshctl doctor` repeats the test, and names the firewall rules that may be the cause. " +
+			"If there are none, boot another kernel, or " + bridge
+	}
+	return ""
+}
+
 // Finding is the result of one check.
 type Finding = report.Finding
 
@@ -102,9 +125,16 @@ func Skew(r Report, now time.Time) Finding {
 	return passed("clock", "it differs by less than %v from the manager's", skewLimit)
 }
 
+// LostEBPF reports that a node which had eBPF has fallen back to the driver without it.
+func LostEBPF(why string) Finding {
+	const lost = "sleeping services, scaling by connections, VPN devices, an encrypted ingress network, published ports on 127.0.0.1, " +
+		"direct routing, ejection of failing tasks, some algorithms of mesh.lb, and the statistics of connections"
+	return problem(CheckDataPath, WayOut(CheckDataPath, "this machine"), "it had eBPF, and now lacks %s; %s", lost, why)
+}
+
 // DataPath reports which driver carries a node's packets. Without eBPF, it refers to the documentation of the differences.
 func DataPath(driver overlay.Driver, why string) Finding {
-	f := passed("data path", "%s, %s", driver, why)
+	f := passed(CheckDataPath, "%s, %s", driver, why)
 	if driver == overlay.DriverBridge {
 		f.Advice = "see docs/data-path.md for what is different without eBPF"
 	}
@@ -150,7 +180,7 @@ type Session struct {
 
 // Encryption reports the sessions that do not work.
 func Encryption(sessions []Session, now time.Time) (out []Finding) {
-	const check = "encryption"
+	const check = CheckEncryption
 	for _, s := range sessions {
 		switch {
 		case !s.Unreached(now):

@@ -22,6 +22,15 @@ func UserRules(chains report.UserChains, differing []string, err error) []Findin
 	return nil
 }
 
+// TaskRules returns the finding for the rules in DOCKER-USER that treat the connections of tasks differently, or nil.
+func TaskRules(differing []string) []Finding {
+	if len(differing) == 0 {
+		return nil
+	}
+	return []Finding{problem(CheckTaskRules, report.AdviceForTasks(differing),
+		"these rules in DOCKER-USER do not apply to the connections of tasks as under Docker: %s", some(differing))}
+}
+
 // solveLimits is the advice for a kernel that lacks a controller of cgroups.
 const solveLimits = "enable the controller in the kernel; " +
 	"on a Raspberry Pi, add cgroup_enable=memory to /boot/firmware/cmdline.txt and reboot"

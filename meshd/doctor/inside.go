@@ -91,56 +91,6 @@ func (t tries) serve(l net.Listener, in io.Reader, out io.Writer) error {
 	return err
 }
 
-// SendWord sends word to each client.
-func SendWord(l net.Listener, word string) {
-	for {
-		conn, err := l.Accept()
-		if err != nil {
-			return
-		}
-		_, _ = io.WriteString(conn, word+"\n") // the client reports errors
-		_ = conn.Close()
-	}
-}
-
-// Call connects to a published port of a container, until the container sends word or ctx ends.
-func Call(ctx context.Context, addr netip.AddrPort, word string) error {
-	err := callOnce(ctx, addr, word)
-	for err != nil && tick.Sleep(ctx, tryPause) {
-		next := callOnce(ctx, addr, word)
-		if end, limited := ctx.Deadline(); next != nil && limited && time.Until(end) <= 0 {
-			break // an attempt that was cut short would make a closed port look like a filtered one
-		}
-		err = next
-	}
-	return err
-}
-
-// callTime is the timeout of one attempt. It leaves time for a second one, since the first may be too early.
-const callTime = 1500 * time.Millisecond
-
-func callOnce(ctx context.Context, addr netip.AddrPort, word string) error {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
-	defer cancel()
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr.String())
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	deadline, _ := ctx.Deadline()
-	if err := conn.SetDeadline(deadline); err != nil {
-		return err
-	}
-	said, err := io.ReadAll(io.LimitReader(conn, int64(len(word))+1))
-	if err != nil {
-		return err
-	}
-	if strings.TrimSpace(string(said)) != word {
-		return fmt.Errorf("%s: another program responds", addr)
-	}
-	return nil
-}
-
 // tryPause is the pause between attempts, since names and ports take a moment to become known.
 const tryPause = 100 * time.Millisecond
 

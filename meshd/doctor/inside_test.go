@@ -66,12 +66,12 @@ func TestInside(t *testing.T) {
 		t.Errorf("tried: %+v, %v", got, err)
 	}
 	at := l.Addr().(*net.TCPAddr).AddrPort()
-	if err := Call(t.Context(), at, "word"); err != nil {
-		t.Error(err)
+	if got := Call(t.Context(), at, "word"); got != (CallResult{}) {
+		t.Errorf("a working port: %+v", got)
 	}
 	short, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if err := Call(short, at, "another"); err == nil {
+	if Call(short, at, "another").Error == "" {
 		t.Error("Call accepts another word")
 	}
 	tell.Close()

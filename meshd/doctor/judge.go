@@ -63,14 +63,14 @@ func earlierVersions(reports []Report) []Finding {
 	}}
 }
 
-// JudgeWorker evaluates the connections that a worker opened. Other nodes send it no packets, since only a manager can ask them to.
+// JudgeWorker evaluates the connections that a worker opened to the ports of other nodes.
 func JudgeWorker(r Report) (out []Finding) {
 	for _, w := range r.Ways[:min(len(r.Ways), maxFailing)] {
 		out = append(out, pair{node: r.Name(), peer: cmp.Or(w.Hostname, w.Peer), own: w, gossipPort: r.GossipPort}.ports()...)
 	}
 	return append(out, Finding{
 		Check: "cluster", Level: Unseen, Advice: "run the command on a manager",
-		Says: "this node is not a manager: it cannot test the tunnel, which needs both ends, or examine other nodes",
+		Says: "this node is not a manager: it cannot examine other nodes",
 	})
 }
 
@@ -124,24 +124,16 @@ func (p pair) ports() (out []Finding) {
 
 // tunnel evaluates the peer's tunnel packets.
 func (p pair) tunnel() []Finding {
-	switch a := p.own.Arrived; {
-	case a.LosesTCP:
-		advice := fmt.Sprintf("on %s, and then on the other nodes, run at each boot: "+
-			"ethtool -K INTERFACE tx-checksum-ip-generic off; VMware's network cards need that", p.peer)
-		return p.incoming("offload", advice, "TCP in the tunnel is lost or has a wrong checksum, although other packets arrive")
-	case a.Full:
+	fault := ArrivalFault(p.own.Arrived, p.own.Addr)
+	if fault.Kind == "" {
 		return nil
-	case a.Small:
-		return p.incoming("MTU", sameMTU, "%v", a)
-	case !a.Source.IsValid():
-		return p.incoming("overlay", fmt.Sprintf("other ports of that address respond: open UDP port %d in the firewalls of both machines and of the network, and forward it if there is NAT", p.tunnelPort),
-			"no tunnel packet arrives")
-	case a.Source != p.own.Addr:
-		return p.incoming("overlay", fmt.Sprintf("NAT on the way or a route on %s changes the source: exempt packets between nodes from NAT, or let %[1]s join with --data-path-addr %s", p.peer, a.Source),
-			"tunnel packets come from %s instead of %s, and are dropped as those of an unknown sender", a.Source, p.own.Addr)
 	}
-	return p.incoming("overlay", fmt.Sprintf("open UDP port %d in the firewall of %s. If no rule is the cause, see its rp_filter and meshctl net check", p.tunnelPort, p.node),
-		"tunnel packets reach the machine, but are dropped there")
+	fault.Port = p.tunnelPort
+	f := fault.Finding(p.node, p.peer)
+	if fault.Kind == FaultSilent {
+		f.Advice = "other ports of that address respond: " + f.Advice
+	}
+	return []Finding{f}
 }
 
 // wireGuard evaluates the peer's encrypted packets, if it sent any.
@@ -150,15 +142,9 @@ func (p pair) wireGuard() []Finding {
 	case a == nil || p.back.Encrypted == nil || a.Full:
 		return nil
 	case a.Small:
-		return p.incoming("MTU", sameMTU, "through WireGuard, %v", a)
+		return []Finding{LinkFault{Kind: FaultMTU, Encrypted: true, Size: a.Size}.Finding(p.node, p.peer)}
 	}
-	return p.incoming("encryption", "its handshake passed less than three minutes ago: look for what has changed since, in firewalls or NAT for WireGuard's UDP ports, and see meshctl net check",
-		"there is a WireGuard session, but no packet arrives through it")
-}
-
-const sameMTU = "set the MTU of all nodes' interfaces to what the network between them supports"
-
-// incoming returns a problem of the packets from the peer to the node.
-func (p pair) incoming(check, advice, says string, args ...any) []Finding {
-	return []Finding{problem(check, advice, "%s -> %s: "+says, append([]any{p.peer, p.node}, args...)...)}
+	const advice = "its handshake passed less than three minutes ago: look for what has changed since, in firewalls or NAT for WireGuard's " +
+		"UDP ports, and see meshctl net check"
+	return []Finding{problem(CheckEncryption, advice, "%s -> %s: there is a WireGuard session, but no packet arrives through it", p.peer, p.node)}
 }

@@ -55,12 +55,15 @@ func Machine(ctx context.Context, c Config) []Finding {
 // Settings runs the cheap checks of Machine whose results can change while meshd runs.
 func Settings(p ports.Ports) []Finding { return append(firewall(p), conntrack()) }
 
-func kernel() Finding {
+// KernelRelease returns what "uname -r" prints.
+func KernelRelease() string {
 	var name unix.Utsname
-	if err := unix.Uname(&name); err != nil {
-		return unseen("kernel", err)
-	}
-	release := unix.ByteSliceToString(name.Release[:])
+	_ = unix.Uname(&name) // it fails only for a bad pointer
+	return unix.ByteSliceToString(name.Release[:])
+}
+
+func kernel() Finding {
+	release := KernelRelease()
 	least := [2]int{5, 10}
 	var major, minor int
 	if n, _ := fmt.Sscanf(release, "%d.%d", &major, &minor); n == 2 && (major < least[0] || major == least[0] && minor < least[1]) {

@@ -38,8 +38,8 @@ type Trial struct {
 	Devices []DeviceCall
 	// Known is true if the managers have sent the container's name and port to the node.
 	Known bool
-	// Self is the reason why the machine itself cannot connect to Published. Calls are the results of other nodes.
-	Self  string
+	// Self is the result of the machine's own connection to Published. Calls are those of other nodes.
+	Self  CallResult
 	Calls []PortCall
 	// Input and Forward are the firewall's chains with rules that refuse packets.
 	Input, Forward []string
@@ -49,8 +49,7 @@ type Trial struct {
 type PortCall struct {
 	// By is the name of the other node.
 	By string
-	// Error is empty if the container answered.
-	Error string
+	CallResult
 }
 
 // DeviceCall is a PortCall to an address of another device. By is empty if no node reaches that address at all.
@@ -69,6 +68,28 @@ func (t Trial) Findings() []Finding {
 		return []Finding{problem("containers", "see journalctl -u meshd and journalctl -u docker", "cannot run a container to test DNS, egress and published ports: %s", t.Error)}
 	}
 	return append([]Finding{t.names(), t.egress(), t.published()}, t.devices()...)
+}
+
+// Hindrance returns why the tests could not run, or "" if they have.
+func (t Trial) Hindrance() string {
+	if t.Error == "" && !t.Known {
+		return "the port of the container was not published in time"
+	}
+	return t.Error
+}
+
+// Faults returns the problems that lie on this machine. A firewall in front of it or a silent name server is none.
+func (t Trial) Faults() (out []Finding) {
+	if t.Tried.Own != "" {
+		out = append(out, t.names())
+	}
+	if t.Reached.IsValid() && !t.Tried.Reached.IsValid() {
+		out = append(out, t.egress())
+	}
+	if f, fails := t.publishedFault(); fails {
+		out = append(out, f)
+	}
+	return out
 }
 
 func (t Trial) names() Finding {
@@ -113,8 +134,28 @@ func (t Trial) egress() Finding {
 	}
 }
 
+const checkPublished = "published ports"
+
+// publishedFault finds what is wrong with the published port on this machine itself.
+func (t Trial) publishedFault() (f Finding, fails bool) {
+	if t.Self.Error != "" && !t.Foreign {
+		return problem(checkPublished, ruleAdvice(t.Input, "this machine to reach its own addresses", "see meshctl net check"),
+			"this machine does not reach a container at its own address %s: %s", t.Published, t.Self.Error), true
+	}
+	for _, c := range append([]PortCall{{"this machine", t.Self}}, t.Calls...) {
+		if c.LostSYN {
+			return problem(checkPublished, "boot another kernel, or restart meshd with --datapath=bridge",
+				"each connection from %s to a container at %s loses its first packet, and takes a second longer", c.By, t.Published), true
+		}
+	}
+	return f, false
+}
+
 func (t Trial) published() Finding {
-	const check = "published ports"
+	const check = checkPublished
+	if f, fails := t.publishedFault(); fails {
+		return f
+	}
 	var reached, failed []string
 	for _, c := range t.Calls {
 		if c.Error == "" {
@@ -130,15 +171,13 @@ func (t Trial) published() Finding {
 		return problem(check, "see journalctl -u meshd, and meshctl net check", "port %d of a container was not published within seconds", t.Published.Port())
 	case len(failed) == 0 && len(reached) > 0:
 		return passed(check, "%s reaches a container at %s", strings.Join(reached, ", "), t.Published)
-	case len(failed) == 0 && t.Self == "":
+	case len(failed) == 0 && t.Self.Error == "":
 		return passed(check, "this machine reaches a container at its own address %s; no other node could test it", t.Published)
-	case len(failed) == 0 && t.Foreign:
-		return Finding{Check: check, Level: Unseen, Says: fmt.Sprintf("this machine does not have the address %s, and no other node could test it", t.Published.Addr())}
 	case len(failed) == 0:
-		return problem(check, ruleAdvice(t.Input, "this machine to reach its own addresses", "see meshctl net check"), "this machine does not reach a container at its own address %s: %s", t.Published, t.Self)
+		return Finding{Check: check, Level: Unseen, Says: fmt.Sprintf("this machine does not have the address %s, and no other node could test it", t.Published.Addr())}
 	}
 	says := fmt.Sprintf("a container is not reached at %s by %s", t.Published, strings.Join(failed, "; by "))
-	if t.Self == "" {
+	if t.Self.Error == "" {
 		says += "; this machine itself reaches it there"
 	}
 	const selected = ". If only selected ports should be open, ignore this"
@@ -150,7 +189,7 @@ func (t Trial) published() Finding {
 
 // devices evaluates the published port on the machine's other devices.
 func (t Trial) devices() (out []Finding) {
-	const check = "published ports"
+	const check = checkPublished
 	var untested []string
 	for _, d := range t.Devices {
 		switch {

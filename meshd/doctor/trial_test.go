@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -37,11 +38,11 @@ func TestTrialFindings(t *testing.T) {
 		{"no route", "egress", func(t *Trial) { t.Tried.Reached, t.Reached, t.NoWay = netip.Addr{}, netip.Addr{}, true }, Problem, "neither this machine nor", "ip route"},
 		{"silence", "egress", func(t *Trial) { t.Tried.Reached, t.Reached = netip.Addr{}, netip.Addr{} }, Unseen, "neither a container nor", "may just not respond"},
 		{"alone", "published ports", func(t *Trial) { t.Calls = nil }, OK, "no other node could test it", ""},
-		{"alone, and out of reach", "published ports", func(t *Trial) { t.Calls, t.Self = nil, "timeout" }, Problem, "this machine does not reach", "inet strict in"},
+		{"alone, and out of reach", "published ports", func(t *Trial) { t.Calls, t.Self.Error = nil, "timeout" }, Problem, "this machine does not reach", "inet strict in"},
 		{"denied", "published ports", func(t *Trial) { t.Calls[0].Error = "timeout" }, Problem, "by two: timeout; this machine itself reaches it", "inet strict in"},
 		{"lost on the way", "published ports", func(t *Trial) { t.Calls[0].Error, t.Input = "timeout", nil }, Problem, "by two: timeout", "no rule that refuses packets was found"},
 		{"address of another machine", "published ports", func(t *Trial) { t.Calls[0].Error, t.Foreign = "timeout", true }, Problem, "does not have that address", "correct the advertised address"},
-		{"alone behind NAT", "published ports", func(t *Trial) { t.Calls, t.Self, t.Foreign = nil, "timeout", true }, Unseen, "no other node could test it", ""},
+		{"alone behind NAT", "published ports", func(t *Trial) { t.Calls, t.Self.Error, t.Foreign = nil, "timeout", true }, Unseen, "no other node could test it", ""},
 		{"hidden by the ingress network", "egress", func(t *Trial) {
 			t.Tried.Reached, t.Own = netip.Addr{}, []netip.Prefix{netip.MustParsePrefix("192.0.2.7/24")}
 		}, Problem, "it lies in the subnet", "--subnet"},
@@ -68,10 +69,40 @@ func TestTrialFindings(t *testing.T) {
 }
 
 func TestOtherDevices(t *testing.T) {
-	for want, call := range map[Level]PortCall{OK: {By: "two"}, Problem: {By: "two", Error: "refused"}, Unseen: {}} {
+	for want, call := range map[Level]PortCall{OK: {By: "two"}, Problem: {"two", CallResult{Error: "refused"}}, Unseen: {}} {
 		found := Trial{Devices: []DeviceCall{{Device: "wg0", PortCall: call}}}.devices()
 		if len(found) != 1 || found[0].Level != want || !strings.Contains(found[0].Says, "wg0") {
 			t.Errorf("%+v: found %+v, want %s", call, found, want)
+		}
+	}
+}
+
+func TestFaultsLieOnTheMachine(t *testing.T) {
+	for name, c := range map[string]struct {
+		harm func(*Trial)
+		says string
+	}{
+		"nothing":                   {func(*Trial) {}, ""},
+		"a firewall in front of it": {func(t *Trial) { t.Calls[0].Error = "timeout" }, ""},
+		"silent name servers":       {func(t *Trial) { t.Tried.Outside, t.Silent = "timeout", t.Servers }, ""},
+		"no way out at all":         {func(t *Trial) { t.Tried.Reached, t.Reached, t.NoWay = netip.Addr{}, netip.Addr{}, true }, ""},
+		"behind NAT":                {func(t *Trial) { t.Self.Error, t.Foreign = "timeout", true }, ""},
+		"no resolver":               {func(t *Trial) { t.Tried.Own = "timeout" }, "the cluster's names"},
+		"not forwarded":             {func(t *Trial) { t.Tried.Reached = netip.Addr{} }, "does not reach 192.0.2.1"},
+		"only others get through":   {func(t *Trial) { t.Self.Error = "timeout" }, "this machine does not reach a container"},
+		"a lost SYN of the machine": {func(t *Trial) { t.Self.LostSYN = true }, "from this machine"},
+		"a lost SYN of a peer":      {func(t *Trial) { t.Calls[0].LostSYN = true }, "from two"},
+	} {
+		trial := successfulTrial()
+		c.harm(&trial)
+		faults := trial.Faults()
+		if len(faults) != min(len(c.says), 1) {
+			t.Errorf("%s: found %+v", name, faults)
+		}
+		for _, f := range faults {
+			if !strings.Contains(f.Says, c.says) || !slices.Contains(trial.Findings(), f) {
+				t.Errorf("%s: %+v lacks %q, or the doctor does not report it", name, f, c.says)
+			}
 		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/api/policies/revocation"
+	"github.com/meshd/meshd/meshd/doctor/linkwatch"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/notify"
 	"github.com/meshd/meshd/meshd/problems/conditions"
@@ -186,6 +187,7 @@ func Open(cfg Config) (*Manager, error) {
 	})
 	target.Register(mgr.server)
 	portcheck.Register(mgr.server, mgr.store)
+	linkwatch.Register(mgr.server, mgr.store, mgr.hub)
 	secrets.Register(mgr.server, mgr.store)
 	mgr.server.Handle(protocol.PathServers, volumes.Servers(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	mgr.server.Handle(project.PathDeployed, deployedHandler(mgr.store, raft.Barrier), certs.RoleManager, certs.RoleWorker)

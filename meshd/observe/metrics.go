@@ -26,6 +26,7 @@ type collector struct {
 	usage    usageDescs
 	policy   policyDescs
 	tables   tableDescs
+	links    linkDescs
 	// warn limits log messages about scrapes, which anybody may cause.
 	warn rate.Sometimes
 	// turn allows only one scrape at a time to read the kernel's tables.
@@ -92,7 +93,7 @@ func newCollector(o *Observer, version string) *collector {
 		answerTime:  newHistogram("dns_answer_seconds", "Time from a query's arrival to its answer.", "source"),
 		tasks:       newGauge("tasks", "Tasks of this node.", "state"),
 		certificate: newGauge("certificate_expiry_timestamp_seconds", "When this node's certificate expires."),
-	}, tables: newTableDescs()}
+	}, tables: newTableDescs(), links: newLinkDescs()}
 }
 
 // Describe sends nothing, since the set of metrics depends on the node's role.
@@ -110,6 +111,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	c.readable(s, "maps", c.maps(s))
 	c.readable(s, "connections", c.tables.collect(s, c.o))
 	c.networks(s, v)
+	c.links.collect(s, c.o.Links(), v)
 	c.resolver(s)
 	c.limits(s)
 	c.member(s, v)

@@ -19,7 +19,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 		{"Nodes and managers", "cluster_node nodes_ raft_ certificate_ build_ part_"},
 		{"Backups and volumes", "backup_ volume_"},
 		{"Load balancing and floating IPs", "service_ backend_ connection_ address_"},
-		{"Networks, DNS and policy", "network_ dns_ policy_ wireguard_ peers dropped_ over_limit_ repairs_ map_"},
+		{"Networks, DNS and policy", "network_ dns_ policy_ wireguard_ peers link_ dropped_ over_limit_ repairs_ map_"},
 	}
 	rows := declaredMetrics(reflect.ValueOf(newCollector(nil, "")).Elem())
 	slices.Sort(rows)

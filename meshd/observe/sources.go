@@ -41,6 +41,8 @@ type Sources struct {
 	Sockets func() ([]Socket, error)
 	// UserChains returns the chains DOCKER-USER that concern published ports. It is optional.
 	UserChains func() (report.UserChains, error)
+	// Peers returns the paths to other nodes. It is optional.
+	Peers func() []report.Peer
 	// Overlap returns an error that names a route of the node that overlaps the network. It is optional.
 	Overlap func(protocol.Network) error
 	// Maps returns how full the kernel maps are that grow with the swarm. It is optional.

@@ -149,11 +149,9 @@ func byOwnRoutes(a protocol.Assignment, in Input, ingress string) []netip.AddrPo
 	if spec == nil || spec.DNSConfig == nil || limitsEgress(a, in.Networks) {
 		return nil
 	}
-	mayAddIt := func(name string) bool { return name == "ALL" || strings.HasSuffix(name, "NET_ADMIN") }
 	hasIPv6 := slices.ContainsFunc(a.Task.NetworksAttachments, func(at swarm.NetworkAttachment) bool {
 		return at.Network.ID == ingress && slices.ContainsFunc(at.Addresses, func(p netip.Prefix) bool { return p.Addr().Is6() })
-	}) || slices.ContainsFunc(spec.CapabilityAdd, mayAddIt) ||
-		spec.Labels[label.Privileged] != "" && !label.IsOff(spec.Labels[label.Privileged])
+	}) || ManagesNetwork(spec)
 	return slices.DeleteFunc(nameservers(spec.DNSConfig), func(server netip.AddrPort) bool {
 		has := func(i Interface) bool { return slices.Contains(i.Addrs, server.Addr()) }
 		return server.Addr().Is6() && !hasIPv6 || slices.ContainsFunc(in.Interfaces, has) || slices.ContainsFunc(in.Floating, has)
@@ -199,4 +197,10 @@ func ContainerName(a protocol.Assignment) string {
 		slot = strconv.Itoa(a.Task.Slot)
 	}
 	return a.ServiceName + "." + slot + "." + a.Task.ID
+}
+
+// ManagesNetwork reports whether a container may change its own addresses, routes and firewall.
+func ManagesNetwork(spec *swarm.ContainerSpec) bool {
+	netAdmin := func(name string) bool { return name == "ALL" || strings.HasSuffix(name, "NET_ADMIN") }
+	return slices.ContainsFunc(spec.CapabilityAdd, netAdmin) || spec.Labels[label.Privileged] != "" && !label.IsOff(spec.Labels[label.Privileged])
 }

@@ -50,14 +50,34 @@ func (all UserChains) Differing(labels map[string]string, ports []swarm.PortConf
 	return slices.Compact(rules)
 }
 
-// Advice says what to do about such rules.
+// DifferingForTasks returns the rules that do not treat the connections of tasks as they would under Docker.
+func (all UserChains) DifferingForTasks() (rules []string) {
+	for _, c := range all {
+		rules = append(rules, c.DifferingForTasks()...)
+	}
+	slices.Sort(rules)
+	return slices.Compact(rules)
+}
+
+// AdviceForTasks says how to get the effect of such rules. They may be unknown.
+func AdviceForTasks(rules []string) string {
+	ranges := cmp.Or(strings.Join(userchain.Destinations(rules), " "), "RANGE")
+	return "to close a range for all tasks, run `meshctl policy restrict " + ranges + "`. Or insert the rule again at the top of the chain, " +
+		"with mv+ in place of the bridge. Between services, use the labels mesh.allow.to and mesh.allow.from"
+}
+
+// Advice says what to do about the rules of Differing.
 func (all UserChains) Advice() string {
 	if slices.ContainsFunc(all, func(c userchain.Chain) bool { return !c.Called }) {
 		return "add --docker-user to MESHD_FLAGS in /etc/default/meshd and restart meshd, unless it has --keep-firewall or --bypass-firewall; " +
 			"or move the rules to INPUT"
 	}
+	if slices.ContainsFunc(all, func(c userchain.Chain) bool { return c.Forwarded }) {
+		return "match the client and the port, but not the container's address or bridge; the interfaces of tasks are mv+"
+	}
 	return "use RETURN in place of ACCEPT, which overrules INPUT; match the client with -s or -i, and the port with " +
-		"-m conntrack --ctorigdstport, since rules see the node's address and the published port, not those of the container"
+		"-m conntrack --ctorigdstport, since rules see the node's address and the published port, not those of the container. " +
+		"They see only a connection's first packet, so add --ctstate NEW to those that count packets or match responses"
 }
 
 // Checks contains the reports of all nodes that answered.

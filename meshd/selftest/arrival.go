@@ -9,14 +9,18 @@ import (
 
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
+	"github.com/meshd/meshd/meshd/doctor/linkwatch"
 	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
-// Register registers the handlers for the requests of package arrival.
+// Register registers the handlers for the requests of managers.
 func Register(calls *http.ServeMux, e *Examiner) {
+	calls.Handle("GET "+report.ProofPath, rpc.RawHandler(func(r *http.Request) ([]doctor.Finding, error) { return e.proveNow(r.Context()) }))
+	calls.Handle("GET "+linkwatch.NodePath, e.cfg.Links)
 	calls.HandleFunc("GET "+arrival.InterfacesPath, func(w http.ResponseWriter, _ *http.Request) { rpc.Reply(w, e.cfg.Dataplane.Interfaces()) })
 	calls.HandleFunc("GET "+arrival.TaskPath+"{id}", func(w http.ResponseWriter, r *http.Request) {
 		rpc.Reply(w, e.listeners(r.Context(), r.PathValue("id")))

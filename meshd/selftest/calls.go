@@ -26,7 +26,7 @@ const (
 type caller struct {
 	name string
 	// call has the results of portcheck.AskManager.
-	call func(ctx context.Context, at netip.AddrPort) (failure string, err error)
+	call func(ctx context.Context, at netip.AddrPort) (doctor.CallResult, error)
 }
 
 // callers returns some nodes that can test whether a port of this node sends word.
@@ -42,7 +42,7 @@ func (e *Examiner) callers(n *node.Node, word string) (out []caller) {
 	})
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	for _, p := range nodes[:min(maxCallers, len(nodes))] {
-		out = append(out, caller{p.Hostname, func(ctx context.Context, at netip.AddrPort) (string, error) {
+		out = append(out, caller{p.Hostname, func(ctx context.Context, at netip.AddrPort) (doctor.CallResult, error) {
 			switch {
 			case n.Manager != nil:
 				return portcheck.AskNode(ctx, n.Manager.Nodes(), p.ID, at, word)
@@ -58,9 +58,9 @@ func (e *Examiner) callers(n *node.Node, word string) (out []caller) {
 // checkFromPeer has another node connect to a published port of this node. It returns nil if no node could run the test.
 func (e *Examiner) checkFromPeer(ctx context.Context, callers []caller, at netip.AddrPort) []doctor.PortCall {
 	for _, c := range callers {
-		failure, err := c.call(ctx, at)
+		result, err := c.call(ctx, at)
 		if err == nil {
-			return []doctor.PortCall{{By: c.name, Error: failure}}
+			return []doctor.PortCall{{By: c.name, CallResult: result}}
 		}
 		e.log.Debug("node cannot test a published port", "node", c.name, "error", err)
 	}
@@ -100,12 +100,12 @@ func (e *Examiner) checkDevices(ctx context.Context, by caller, calls []doctor.D
 			all.Go(func() { doctor.SendWord(l, word) })
 			reached := make(chan bool)
 			go func() {
-				failure, err := by.call(ctx, plain)
-				reached <- err == nil && failure == ""
+				result, err := by.call(ctx, plain)
+				reached <- err == nil && result.Error == ""
 			}()
-			failure, err := by.call(ctx, c.At)
-			if (<-reached || failure == "") && err == nil {
-				c.PortCall = doctor.PortCall{By: by.name, Error: failure}
+			result, err := by.call(ctx, c.At)
+			if (<-reached || result.Error == "") && err == nil {
+				c.PortCall = doctor.PortCall{By: by.name, CallResult: result}
 			}
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -18,6 +19,7 @@ import (
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
+	"github.com/meshd/meshd/meshd/doctor/linkwatch"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/membership"
@@ -49,7 +51,11 @@ type Config struct {
 	BesideSwarm bool
 	// PublishOn has the meaning of plan.Input.PublishOn.
 	PublishOn string
-	Logger    *slog.Logger
+	// Links watches the paths to other nodes.
+	Links *linkwatch.Watcher
+	// ProofFile keeps the result of the trials, which holds for this Version of meshd.
+	ProofFile, Version string
+	Logger             *slog.Logger
 }
 
 // Examiner runs the self-tests of this node. It implements the API's Examiner.
@@ -60,11 +66,14 @@ type Examiner struct {
 	ctx context.Context
 	// trials allows one trial at a time; see trial.go.
 	trials singleflight.Group
+
+	mu    sync.Mutex
+	proof proof
 }
 
 // New returns an Examiner whose trials end with ctx.
 func New(ctx context.Context, cfg Config) *Examiner {
-	return &Examiner{cfg: cfg, log: cfg.Logger, ctx: ctx}
+	return &Examiner{cfg: cfg, log: cfg.Logger, ctx: ctx, proof: readProof(cfg.ProofFile)}
 }
 
 // dataTimeout keeps an engine that hangs from delaying the other findings.
@@ -107,7 +116,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 	if err := group.Wait(); err != nil {
 		r.Findings = append(r.Findings, doctor.Finding{Check: "overlay", Level: doctor.Problem, Says: err.Error(), Advice: "see meshd's log, and meshctl net check"})
 	}
-	r.Findings = append(r.Findings, doctor.DataPath(e.cfg.Datapath.Driver, e.cfg.Datapath.Why), doctor.Balancer(e.cfg.Balancer))
+	r.Findings = append(r.Findings, e.dataPath(), doctor.Balancer(e.cfg.Balancer))
 	r.Findings = slices.Concat(r.Findings, listeners, arrival.Default(e.cfg.PublishOn, e.cfg.Dataplane.Interfaces()))
 	r.Time = time.Now()
 	if n != nil {
@@ -146,7 +155,17 @@ func (e *Examiner) networking(n *node.Node) (out []doctor.Finding) {
 
 // Checkup runs those checks of Examine that send no packets, ask no engine, and have no condition of their own.
 func Checkup(e *Examiner, n *node.Node) []doctor.Finding {
-	return slices.Concat(doctor.Settings(n.Ports()), e.networking(n), e.ignoredLimits(), doctor.Encryption(e.sessions(), time.Now()))
+	return slices.Concat(
+		doctor.Settings(n.Ports()), e.networking(n), e.ignoredLimits(), doctor.Encryption(e.sessions(), time.Now()),
+		e.failedProof(n), []doctor.Finding{e.dataPath()},
+	)
+}
+
+func (e *Examiner) dataPath() doctor.Finding {
+	if e.cfg.Datapath.LostEBPF {
+		return doctor.LostEBPF(e.cfg.Datapath.Why)
+	}
+	return doctor.DataPath(e.cfg.Datapath.Driver, e.cfg.Datapath.Why)
 }
 
 // sessions returns the WireGuard sessions that this node should have.

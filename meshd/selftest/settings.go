@@ -14,15 +14,24 @@ import (
 
 // This file finds settings of the machine and of services that do not work together.
 
-// userRules checks the rules in DOCKER-USER against the ports that are published on this node.
+// userRules checks the rules in DOCKER-USER against the ports that are published on this node, and against its tasks' own connections.
 func (e *Examiner) userRules() []doctor.Finding {
-	chains, err := e.cfg.Datapath.UserChains()
+	chains, err := e.cfg.Dataplane.UserChains(e.cfg.Datapath)
 	var rules []string
 	e.eachPublisher(func(labels map[string]string, ports []swarm.PortConfig) {
 		rules = append(rules, chains.Differing(labels, ports)...)
 	})
 	slices.Sort(rules)
-	return doctor.UserRules(chains, slices.Compact(rules), err)
+	found := doctor.UserRules(chains, slices.Compact(rules), err)
+	if e.hasCallers() {
+		found = append(found, doctor.TaskRules(chains.DifferingForTasks())...)
+	}
+	return found
+}
+
+// hasCallers reports whether a task of this node can call other machines through the ingress network.
+func (e *Examiner) hasCallers() bool {
+	return slices.ContainsFunc(e.cfg.Dataplane.View().Tasks, func(t protocol.Assignment) bool { return t.Task.ServiceID != "" && !t.WayOut })
 }
 
 func (e *Examiner) eachPublisher(visit func(labels map[string]string, ports []swarm.PortConfig)) {
@@ -59,5 +68,5 @@ func Stamp(e *Examiner) string {
 			sum += p.PublishedPort<<16 + p.TargetPort
 		}
 	})
-	return fmt.Sprint(dataplane.RulesGeneration(), sum, len(e.ignoredLimits()))
+	return fmt.Sprint(dataplane.RulesGeneration(), sum, len(e.ignoredLimits()), e.hasCallers(), e.currentProof().Failures >= maxFailures)
 }

@@ -49,18 +49,28 @@ func (e *Examiner) TryContainer(ctx context.Context) ([]doctor.Finding, error) {
 	if n == nil {
 		return nil, membership.ErrNotInSwarm
 	}
+	t, err := e.sharedTrial(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	return t.Findings(), nil
+}
+
+// sharedTrial runs a trial, or waits for the one that is running. Each counts for the node's proof.
+func (e *Examiner) sharedTrial(ctx context.Context, n *node.Node) (doctor.Trial, error) {
 	found := e.trials.DoChan("", func() (any, error) {
 		t, err := e.trial(n)
 		if err != nil {
 			t = doctor.Trial{Error: err.Error(), Engineless: t.Engineless}
 		}
-		return t.Findings(), nil
+		e.noteTrial(n, t)
+		return t, nil
 	})
 	select {
 	case r := <-found:
-		return r.Val.([]doctor.Finding), nil
+		return r.Val.(doctor.Trial), nil
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return doctor.Trial{}, ctx.Err()
 	}
 }
 
@@ -205,7 +215,7 @@ func (e *Examiner) tryPublished(ctx context.Context, n *node.Node, t *doctor.Tri
 	ctx, cancel := context.WithTimeout(ctx, tryTime)
 	defer cancel()
 	var all sync.WaitGroup
-	all.Go(func() { t.Self = errorText(doctor.Call(ctx, t.Published, word)) })
+	all.Go(func() { t.Self = doctor.Call(ctx, t.Published, word) })
 	if own.IsValid() {
 		all.Go(func() { t.Calls = e.checkFromPeer(ctx, callers, t.Published) })
 	}

@@ -139,7 +139,7 @@ const (
 	RenewalOverdue     ConditionType = "renewal_overdue"     // the node's certificate Expires
 	NodeCloned         ConditionType = "node_cloned"         // a copy of the machine runs at the address Name
 	AddressLost        ConditionType = "address_lost"        // the machine lacks the node's address, and reaches the managers from the address Name
-	LinkBroken         ConditionType = "link_broken"         // the node with the ID Name does not respond, and is not down
+	LinkBroken         ConditionType = "link_broken"         // the node with the ID Name does not respond, or its path has the fault Error
 	RouteFails         ConditionType = "route_fails"         // Count of Total requests for the route Name of Service
 	RouteUnserved      ConditionType = "route_unserved"      // requests for the route Name of Service find no task
 	ConnectionsFail    ConditionType = "connections_fail"    // like RouteFails, for a published port or a virtual IP

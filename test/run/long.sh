@@ -160,6 +160,10 @@ step_projects() {
 }
 # 10,000 cases have the same result in a task as in a plain container
 step_network() { tests ./test/suites/network -v -run LikeDocker -network.scenes="$(size 13 0)"; }
+# 1,500 generated chains DOCKER-USER against a container of Docker
+step_rules() { tests ./test/suites/network -v -run DifferingRules -network.rules="$(size 100 1500)"; }
+# an hour beside busy processors, with 1 % of loss, opens no problem
+step_links() { tests ./test/suites/e2e -v -run BusyNodes -links.busy="$(size 2 60)m"; }
 # 100 sequences of calls get the same responses as from Docker Swarm
 step_swarm() { tests ./test/suites/swarm -v; }
 # a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker

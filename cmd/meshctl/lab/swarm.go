@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/host/ports"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/label"
 )
@@ -73,8 +76,25 @@ func (f swarmBuilder) makeSwarm(ctx context.Context) error {
 	if err := waitReady(ctx, api, len(f.Nodes)); err != nil {
 		return err
 	}
+	f.awaitProofs(ctx, api)
 	f.logf("lab %s: %d nodes ready (%.1fs)", f.name, len(f.Nodes), time.Since(began).Seconds())
 	return nil
+}
+
+// awaitProofs waits until the nodes have tested their networks, and removed the container for that. Earlier releases return an error.
+func (f swarmBuilder) awaitProofs(ctx context.Context, api *client.Client) {
+	var nodes sync.WaitGroup
+	for _, n := range f.Nodes {
+		nodes.Go(func() {
+			found, _ := meshapi.New(api).Proof(ctx, n.Name)
+			for _, finding := range found {
+				if finding.Level == report.Problem {
+					f.logf("%s: %s: %s", n.Name, finding.Check, finding.Says)
+				}
+			}
+		})
+	}
+	nodes.Wait()
 }
 
 // joinAll adds managers one after the other, because each changes the quorum. Workers join

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -31,7 +30,7 @@ type RuleCheck struct {
 // CheckRules returns an error that names those rules.
 func (c Client) CheckRules(ctx context.Context, check RuleCheck) error {
 	publishes := func(s swarm.ServiceSpec) bool { return s.EndpointSpec != nil && len(s.EndpointSpec.Ports) > 0 }
-	if !slices.ContainsFunc(check.Services, publishes) {
+	if len(check.Services) == 0 {
 		return nil
 	}
 	var all report.Checks
@@ -57,6 +56,12 @@ func (c Client) CheckRules(ctx context.Context, check RuleCheck) error {
 		}
 		if found.Len() > before {
 			fmt.Fprintln(&found, "  ->", r.UserChains.Advice())
+		}
+		if rules := r.UserChains.DifferingForTasks(); len(rules) > 0 {
+			for _, rule := range rules {
+				fmt.Fprintln(&found, terminal.Printable(fmt.Sprintf("  the connections of tasks on %s: %s", r.Hostname, rule)))
+			}
+			fmt.Fprintln(&found, "  ->", report.AdviceForTasks(rules))
 		}
 	}
 	const what = "these rules in DOCKER-USER will not apply as they do under Docker, which may open or close a port"

@@ -20,10 +20,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/cmd/meshctl/diagnose"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -70,11 +72,29 @@ func Add(ctx context.Context, dockerCLI command.Cli, hosts []string, o AddOption
 		if err != nil {
 			fmt.Fprintln(dockerCLI.Out(), "failed")
 			errs = errors.Join(errs, fmt.Errorf("%s was not added: %w", host, err))
-		} else if err := saveDestination(ctx, dockerCLI.Client(), facts["node"], host); err != nil {
+			continue
+		}
+		if err := saveDestination(ctx, dockerCLI.Client(), facts["node"], host); err != nil {
 			fmt.Fprintf(dockerCLI.Err(), "Warning: cannot set the node's label %s, which upgrades use to log in: %v\n", label.SSH, err)
 		}
+		printProof(ctx, dockerCLI, facts["node"])
 	}
 	return errs
+}
+
+// printProof prints whether the network of a new node works. It retries, because the node may not have its session yet.
+func printProof(ctx context.Context, dockerCLI command.Cli, node string) {
+	err := retry(ctx, time.Minute, func(ctx context.Context) error {
+		err := diagnose.PrintProof(ctx, dockerCLI.Out(), meshapi.New(dockerCLI.Client()), node)
+		if errdefs.IsNotImplemented(err) {
+			fmt.Fprintln(dockerCLI.Out(), "The node's network was not tested: its meshd is of an earlier release. Run: meshctl doctor")
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		fmt.Fprintln(dockerCLI.Err(), "Warning: the node's network was not tested. Run meshctl doctor. The reason:", err)
+	}
 }
 
 // admit returns a login that works for a new machine, and opens the manager's firewall for that machine.

@@ -3,6 +3,7 @@ package nodes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -135,13 +136,21 @@ func TestAdd(t *testing.T) {
 	m := newMachines(t, `"-p 2222 admin@192.0.2.2") node=newid; printf 'half a line' ;;
 root@192.0.2.4) echo 'Please login as the user "admin"'; exit ;;`)
 	cli := newCLI(t, connect.DefaultHost, nodeAt("local", "192.0.2.1"))
-	cli.api.dial = clitest.Daemon(t, func(_ http.ResponseWriter, r *http.Request) { m.write("allowed", r.URL.RawQuery) }).Dialer()
+	cli.api.dial = clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/mesh/nodes/newid/net/proof" {
+			m.write("proven", "yes")
+			fmt.Fprint(w, `[{"Check": "paths", "Level": "problem"}]`) // the node has joined all the same
+			return
+		}
+		m.write("allowed", r.URL.RawQuery)
+	}).Dialer()
 	const good = "ssh://admin@192.0.2.2:2222"
 	o := AddOptions{Package: m.write("new.deb", "content")}
 	wantError(t, Add(t.Context(), cli, []string{good, "admin@"}, o), "invalid host")
 	wantError(t, Add(t.Context(), cli, []string{"192.0.2.3", good, "root@192.0.2.4"}, o), "ssh 192.0.2.3: Permission denied (publickey).\n", "Please login as")
 	m.want("log", "newid dpkg content\nsetup --yes --token - --join 192.0.2.1:2377 --docker-socket <>\n")
 	m.want("allowed", "address=192.0.2.2&address=192.0.2.99")
+	m.want("proven", "yes")
 	if n := cli.api.nodes[1:]; len(n) != 1 || n[0].ID != "newid" || n[0].Spec.Labels[label.SSH] != good {
 		t.Errorf("updated %+v, want the destination in a label of the new node", n)
 	}

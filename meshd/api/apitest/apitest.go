@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/engine/enginetest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -197,6 +198,9 @@ func (fakeObserver) Flows(_ context.Context, service string, all bool) ([]observ
 	}
 	return []observe.Flow{{Service: service}}, nil
 }
+
+// Links implements dataplane.Observer.
+func (fakeObserver) Links() []report.Peer { return nil }
 
 // Activity implements dataplane.Observer.
 func (fakeObserver) Activity(context.Context) (observe.Activity, error) {

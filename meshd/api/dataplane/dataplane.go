@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/throttle"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // Observer inspects the data plane of this node, which may be a worker.
@@ -26,6 +27,8 @@ type Observer interface {
 	Flows(ctx context.Context, service string, all bool) ([]observe.Flow, error)
 	// Activity returns the load of this node, and the connections that it balances, counted by service and client.
 	Activity(ctx context.Context) (observe.Activity, error)
+	// Links returns the paths to other nodes.
+	Links() []report.Peer
 	// Trace returns the path of a packet from a container of this node.
 	Trace(ctx context.Context, from, to string) (observe.Trace, error)
 }
@@ -44,6 +47,7 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodGet, "/mesh/net/check", h.netCheck, access.ViewAll),
 		wire.NewRoute(http.MethodGet, "/mesh/net/checks", h.netChecks, access.ViewAll),
 		wire.NewRoute(http.MethodGet, "/mesh/net/flows", h.netFlows, access.ViewAll),
+		wire.NewRoute(http.MethodGet, report.PeersPath, h.netPeers, access.ViewAll),
 		wire.NewRoute(http.MethodGet, "/mesh/net/trace", h.netTrace, access.ViewAll),
 		wire.NewRoute(http.MethodGet, "/mesh/net/activity", h.netActivity, access.ViewAll),
 		wire.NewRoute(http.MethodGet, "/mesh/net/lags", member.OnManager(h.Node, h.netLags), access.ViewAll),
@@ -97,6 +101,14 @@ func (h *Handlers) netFlows(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	wire.ReplyList(w, flows)
+	return nil
+}
+
+func (h *Handlers) netPeers(w http.ResponseWriter, _ *http.Request) error {
+	if h.Observer == nil {
+		return ErrNoObserver
+	}
+	wire.ReplyList(w, h.Observer.Links())
 	return nil
 }
 

@@ -73,10 +73,13 @@ func (h *Handlers) silentPeers(ctx context.Context, nodes []*store.Node, reports
 }
 
 // membershipFindings returns what a node that is not a manager knows about its swarm, or nil if it is in none.
-func (h *Handlers) membershipFindings(own doctor.Report) []doctor.Finding {
+func (h *Handlers) membershipFindings(ctx context.Context, own doctor.Report) []doctor.Finding {
 	switch st := h.Node.Status(); st.State {
 	case swarm.LocalNodeStateActive:
-		return doctor.JudgeWorker(own)
+		if h.CheckLinks == nil {
+			return doctor.JudgeWorker(own)
+		}
+		return append(h.CheckLinks(ctx), doctor.JudgeWorker(own)...)
 	case swarm.LocalNodeStateLocked:
 		return []doctor.Finding{doctor.Inactive("this manager is locked", "docker swarm unlock")}
 	case swarm.LocalNodeStatePending:

@@ -38,6 +38,7 @@ type Handlers struct {
 	Node         member.Node
 	Examiner     Examiner
 	TryContainer func(context.Context) ([]doctor.Finding, error)
+	CheckLinks   func(context.Context) []doctor.Finding
 	WhySilent    func(ctx context.Context, nodeID string, dataAddr netip.Addr) (why, advice string)
 	Proxy        httpproxy.Handlers
 	Ports        spec.NodePorts
@@ -85,7 +86,7 @@ func (h *Handlers) examineAll(w http.ResponseWriter, r *http.Request) error {
 	reports, err := shared.Do(r.Context(), func(ctx context.Context) (doctor.Reports, error) {
 		if !manager {
 			report := h.examineWithContainer(ctx)
-			cluster := slices.Concat(h.silentPeers(ctx, nil, nil), h.membershipFindings(report), h.httpsFindings(ctx))
+			cluster := slices.Concat(h.silentPeers(ctx, nil, nil), h.membershipFindings(ctx, report), h.httpsFindings(ctx))
 			return doctor.Reports{Reports: []doctor.Report{report}, Cluster: cluster}, nil
 		}
 		return h.examineCluster(ctx, c, all), nil

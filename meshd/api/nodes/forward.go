@@ -59,6 +59,7 @@ func ForwardRoutes(n member.Node) []wire.Route {
 	return []wire.Route{
 		wire.NewRoute(get, nodesPrefix+"*/net/check", withoutTarget, access.ViewAll),
 		wire.NewRoute(get, nodesPrefix+"*/net/flows", withoutTarget, access.ViewAll),
+		wire.NewRoute(get, nodesPrefix+"*/net/peers", withoutTarget, access.ViewAll),
 		wire.NewRoute(get, nodesPrefix+"*/net/trace", withoutTarget, access.ViewAll),
 		wire.NewRoute(get, nodesPrefix+"*/containers/*/json", checked(n, enter.Container, inspectContainer), access.Deploy),
 		wire.NewRoute(post, nodesPrefix+"*/containers/*/exec", pass(enter.CreateExec), access.Deploy),

@@ -49,33 +49,24 @@ type request struct {
 // wordLetters are the characters allowed in a token. With others, a node could probe for the banners of well-known servers.
 const wordLetters = "abcdefghijklmnopqrstuvwxyz0123456789"
 
-type reply struct {
-	// Error is empty if the port sent the expected token.
-	Error string
-}
-
-// AskManager has a manager connect to a port of this node. failure is the reason why the connection failed, or empty. The error
-// is not nil if the manager could not try.
-func AskManager(ctx context.Context, c *rpc.Client, manager string, port uint16, word string) (failure string, err error) {
-	var r reply
+// AskManager has a manager connect to a port of this node. The error is not nil if the manager could not try.
+func AskManager(ctx context.Context, c *rpc.Client, manager string, port uint16, word string) (r doctor.CallResult, err error) {
 	err = c.Call(ctx, manager, Path, request{Port: port, Word: word}, &r)
-	return r.Error, err
+	return r, err
 }
 
 // AskManagerAt is like AskManager for another address of this node.
-func AskManagerAt(ctx context.Context, c *rpc.Client, manager string, at netip.AddrPort, word string) (failure string, err error) {
-	var r reply
+func AskManagerAt(ctx context.Context, c *rpc.Client, manager string, at netip.AddrPort, word string) (r doctor.CallResult, err error) {
 	err = c.Call(ctx, manager, pathAt, request{at.Port(), word, at.Addr()}, &r)
-	return r.Error, err
+	return r, err
 }
 
 // AskNode has a node connect to an address. The request goes through the manager's tunnel to that node. The results are as for
 // AskManager.
-func AskNode(ctx context.Context, nodes http.RoundTripper, node string, at netip.AddrPort, word string) (failure string, err error) {
-	var r reply
+func AskNode(ctx context.Context, nodes http.RoundTripper, node string, at netip.AddrPort, word string) (r doctor.CallResult, err error) {
 	query := url.Values{"to": {at.String()}, "word": {word}}
 	err = tunnel.Get(ctx, nodes, node, NodePath+"?"+query.Encode(), &r)
-	return r.Error, err
+	return r, err
 }
 
 // Register adds the handler for requests of nodes to a manager's server.
@@ -151,11 +142,8 @@ func ServeNode(w http.ResponseWriter, r *http.Request) {
 	rpc.Reply(w, call(r.Context(), to, word))
 }
 
-func call(ctx context.Context, to netip.AddrPort, word string) reply {
+func call(ctx context.Context, to netip.AddrPort, word string) doctor.CallResult {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	if err := doctor.Call(ctx, to, word); err != nil {
-		return reply{Error: err.Error()}
-	}
-	return reply{}
+	return doctor.Call(ctx, to, word)
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -60,7 +61,7 @@ func TestHandlers(t *testing.T) {
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, Path, strings.NewReader(string(body)))
 		r.RemoteAddr = c.at
 		answer(w, r.WithContext(rpc.WithPeer(t.Context(), certs.Identity{NodeID: c.from})))
-		var got reply
+		var got doctor.CallResult
 		if err := json.Unmarshal(w.Body.Bytes(), &got); w.Code != c.want || c.want == http.StatusOK && (err != nil || got.Error != "") {
 			t.Errorf("%s sends %+v: %d %s", c.from, c.req, w.Code, w.Body)
 		}

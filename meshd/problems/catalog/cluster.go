@@ -14,8 +14,8 @@ const (
 	// NodeDown means that a node does not respond, was shut down or has left the cluster.
 	// Remedy: Check the machine, and `systemctl status meshd` there. If it is gone for good, remove it with `meshctl node rm NODE`.
 	NodeDown = "node_down"
-	// LinkBroken means that two nodes reach the managers but not each other, so clients on one can miss the tasks on the other.
-	// Remedy: Check the routes, firewalls and VPNs between them. `meshctl doctor` tests each port.
+	// LinkBroken means that nodes reach the managers, but the network between them drops or damages packets of their tasks.
+	// Remedy: Check the routes, firewalls, VPNs and MTUs between them. `meshctl net peers NODE` shows each path.
 	LinkBroken = string(store.LinkBroken)
 	// ManagerUnreachable means that the leader cannot reach another manager.
 	// Remedy: Check `systemctl status meshd` there, and that the other managers reach its control port.

@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/problems"
@@ -53,6 +54,7 @@ type machine struct {
 	shortages              map[string]recorder.Shortages
 	// suspected, unreached and givenUp are about n2.
 	suspected, unreached, givenUp bool
+	paths                         map[string]doctor.LinkFault
 }
 
 // cluster has a node's monitor, a store and the leader's list, in virtual time.
@@ -102,7 +104,7 @@ func (c *cluster) restart() {
 	ctx, stop := context.WithCancel(c.Context())
 	c.stop = stop
 	go Run(ctx, Sources{
-		Dataplane: c, Certificate: c, Manager: true, Peers: c,
+		Dataplane: c, Certificate: c, Manager: true, Peers: c, Links: c,
 		Shortages: func() map[string]recorder.Shortages { return c.get().shortages },
 		Dirs:      func() []string { return []string{"/data"} },
 		Ping:      func(context.Context) error { return c.get().engine },
@@ -160,6 +162,12 @@ func (c *cluster) Behind() (map[string]uint64, string) { return c.get().behind, 
 func (c *cluster) Doubted() map[string]bool           { return nil }
 func (c *cluster) GivenUp(string) bool                { return c.get().givenUp }
 func (c *cluster) Reach(context.Context, string) bool { return !c.get().unreached }
+
+func (c *cluster) Faults() map[string]doctor.LinkFault { return c.get().paths }
+
+func (c *cluster) Resume(peer string, f doctor.LinkFault) {
+	c.set(func(m *machine) { m.paths = map[string]doctor.LinkFault{peer: f} })
+}
 
 func (c *cluster) Down() map[string]bool {
 	if c.get().suspected {

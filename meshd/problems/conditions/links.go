@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -15,6 +16,12 @@ type Peers interface {
 	Doubted() map[string]bool
 	GivenUp(id string) bool
 	Reach(ctx context.Context, id string) bool
+}
+
+// Links is implemented by linkwatch.Watcher.
+type Links interface {
+	Faults() map[string]doctor.LinkFault
+	Resume(peer string, f doctor.LinkFault)
 }
 
 // maxLinks limits the broken links that a node reports.
@@ -28,7 +35,9 @@ func (m *monitor) lookAtLinks(ctx context.Context) {
 	}
 	before := m.silent
 	for _, c := range m.had(store.LinkBroken) {
-		before = append(before, c.Name)
+		if c.Error == "" {
+			before = append(before, c.Name)
+		}
 	}
 	suspects := slices.Concat(before, slices.Collect(maps.Keys(m.Peers.Down())), slices.Collect(maps.Keys(m.Peers.Doubted())))
 	suspects = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(suspects))), m.Peers.GivenUp)
@@ -37,6 +46,35 @@ func (m *monitor) lookAtLinks(ctx context.Context) {
 		if slices.Contains(before, id) {
 			m.add(store.Condition{Type: store.LinkBroken, Name: id})
 		}
+	}
+}
+
+// lookAtPaths adds the faults that probes have found on the paths to nodes that respond.
+func (m *monitor) lookAtPaths() {
+	if m.Links == nil {
+		return
+	}
+	reported := map[string]bool{}
+	for _, c := range m.had(store.LinkBroken) {
+		if f := doctor.DecodeLinkFault(c.Error); m.looks == 0 && f.Kind != "" {
+			m.Links.Resume(c.Name, f)
+		}
+		reported[c.Name] = true
+	}
+	faults := m.Links.Faults()
+	var kept, added []string // each change of the selection would be a write
+	for _, id := range slices.Sorted(maps.Keys(faults)) {
+		switch {
+		case slices.ContainsFunc(m.found, func(c store.Condition) bool { return c.Type == store.LinkBroken && c.Name == id }):
+		case reported[id]:
+			kept = append(kept, id)
+		default:
+			added = append(added, id)
+		}
+	}
+	peers := append(kept, added...)
+	for _, id := range peers[:min(len(peers), maxLinks)] {
+		m.add(store.Condition{Type: store.LinkBroken, Name: id, Error: faults[id].Encode()})
 	}
 }
 

@@ -59,6 +59,8 @@ type Sources struct {
 	Machine func(context.Context) []store.Condition
 	// Peers says which other nodes respond. It is optional.
 	Peers Peers
+	// Links knows the faults of the paths to them. It is optional.
+	Links Links
 	// Intruders is that of agent.Agent. It is optional.
 	Intruders func(context.Context) (map[string]agent.Intruder, error)
 	// ReplacedDirectories is that of agent.Agent. It is optional.
@@ -126,6 +128,7 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 	m.lookAtConnections()
 	m.lookAtLookups()
 	m.lookAtLinks(ctx)
+	m.lookAtPaths()
 	m.lookWithDoctor()
 	m.lookAtDisks()
 	m.lookForLargest(ctx)

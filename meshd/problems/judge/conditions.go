@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/docker/go-units"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
@@ -36,7 +38,7 @@ func nodeConditions() Judge {
 }
 
 func findConditions(c *Case, _ string) {
-	judgeLinks(c)
+	links := judgeLinks(c)
 	judged := map[store.Condition]bool{}
 	for _, reported := range c.AllConditions() {
 		n := c.Node(reported.NodeID)
@@ -80,6 +82,9 @@ func findConditions(c *Case, _ string) {
 				explainDisk(c, &f.Problem)
 			case checkRequests:
 				f.Cause += shortagesOf(c, c.Service(is.Service))
+				links.blame(c, &f, append(runningNodes(c, is.Service), n.ID)...)
+			case doctor.CheckEncryption:
+				links.blame(c, &f, n.ID)
 			}
 			c.Report(f)
 		}
@@ -153,7 +158,10 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 		f.Advice = "on " + node + ", check the name servers in /etc/resolv.conf, and those that its services set with --dns"
 	case store.MachineFault:
 		f.Check, f.Item, f.For, f.Cause = is.Name, "doctor", 2*threeLooks, fmt.Sprintf("node %s fails the check %q", node, is.Name)
-		f.Advice = "`meshctl doctor` says what to do"
+		f.Advice = cmp.Or(doctor.WayOut(is.Name, node), "`meshctl doctor` says what to do")
+		if is.Name == doctor.CheckTrial { // it has failed three times already
+			f.Severity, f.For = store.SeverityError, 0
+		}
 	case store.RenewalOverdue:
 		f.Check, f.Cause = "certificate", fmt.Sprintf("node %s has not renewed its certificate, which is valid until %s", node, is.Expires.Format(expiryLayout))
 		f.Advice = "on " + node + ", `journalctl -u meshd` shows why. Check its clock, and the external CA if there is one"

@@ -28,7 +28,7 @@ func conditionOfWay(c *Case, s *store.Service, node string, is store.Condition) 
 	for _, t := range c.TasksOfService(s.ID) {
 		starts = starts || t.Status.State == swarm.TaskStateStarting && tasklife.Wanted(t) && c.Passed(t.UpdatedAt.Add(usualStart))
 		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
-			runs, f.CausedBy = true, append(f.CausedBy, NodeDown(t.NodeID), EngineSilent(t.NodeID), linkBroken(t.NodeID))
+			runs, f.CausedBy = true, append(f.CausedBy, NodeDown(t.NodeID), EngineSilent(t.NodeID))
 		}
 	}
 	switch {
@@ -46,6 +46,16 @@ func conditionOfWay(c *Case, s *store.Service, node string, is store.Condition) 
 		return Finding{} // the judge of tasks knows whether the gap is too long for an update, a drain or a move
 	}
 	return f
+}
+
+// runningNodes returns the IDs of the nodes on which a service has a running task.
+func runningNodes(c *Case, serviceID string) (ids []string) {
+	for _, t := range c.TasksOfService(serviceID) {
+		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
+			ids = append(ids, t.NodeID)
+		}
+	}
+	return ids
 }
 
 // conditionOfCalls returns the finding for calls that the proxy of a node cannot serve.

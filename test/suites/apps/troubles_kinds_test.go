@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 var shopServices = []string{"web", "api", "db", "files"}
@@ -54,9 +56,34 @@ var troubles = []trouble{
 		return server, s.stopped.Clear
 	}},
 	{"link: no packets of containers from", func(s *shop) (string, func()) {
-		return s.drop(nodes, "udp dport 4789 drop; ip daddr != 198.18.0.0/15") // in the tunnel, and without it
+		return s.breakLink(nodes, "udp dport 4789 drop; ip daddr != 198.18.0.0/15", "UDP port 4789") // in the tunnel, and without it
 	}},
 	{"link: loss on", func(s *shop) (string, func()) { return s.drop(nodes[1:], "numgen random mod 100 lt 50") }},
+	{"link: loss in the tunnel of", func(s *shop) (string, func()) {
+		return s.breakLink(nodes, "udp dport 4789 numgen random mod 100 lt 30", "of the probes get no response")
+	}},
+	{"link: no long packets from", func(s *shop) (string, func()) {
+		return s.breakLink(nodes, "udp dport 4789 meta length gt 1400", "those of 1500 bytes do not")
+	}},
+	{"link: damaged checksums of", func(s *shop) (string, func()) { // as with vmxnet3; no packet matches the last condition
+		const tunnelledTCP = "udp dport 4789 @th,224,16 0x0800 @th,312,8 6 "
+		for _, node := range nodes {
+			s.must(s.lab.Exec(node, exec.Command("ethtool", "-K", "eth0", "tx", "off")))
+		}
+		return s.breakLink(nodes, tunnelledTCP+"@ih,464,16 set 0x1234 meta length 0", "has a wrong checksum")
+	}},
+	{"rule: DOCKER-USER misses the tasks of", func(s *shop) (string, func()) {
+		s.must(s.lab.Exec("node3", exec.Command("sh", "-ec",
+			"iptables -w -N DOCKER-USER; iptables -w -A DOCKER-USER -i br-+ -d 169.254.169.254 -j DROP; iptables -w -I FORWARD -j DOCKER-USER")))
+		s.awaitOnlyProblem("machine_fault", "169.254.169.254")
+		return "node3", func() {
+			s.do("policy restrict 169.254.169.254/32")
+			s.awaitCalm()
+			s.must(s.lab.Exec("node3", exec.Command("sh", "-ec",
+				"iptables -w -D FORWARD -j DOCKER-USER; iptables -w -F DOCKER-USER; iptables -w -X DOCKER-USER")))
+			s.do("policy restrict --rm 169.254.169.254/32")
+		}
+	}},
 	{"link: partition of", func(s *shop) (string, func()) {
 		node := pick(s.rng, nodes[1:])
 		s.must(s.lab.Partition(node))
@@ -193,4 +220,25 @@ func (s *shop) drop(among []string, match string) (string, func()) {
 	s.must(s.lab.Exec(node, exec.Command("nft",
 		"table netdev trouble { chain out { type filter hook egress device eth0 priority 0; "+match+" drop; }; }")))
 	return node, func() { s.must(s.lab.Exec(node, exec.Command("nft", "delete table netdev trouble"))) }
+}
+
+// breakLink is like drop, and waits for the problem that explains it.
+func (s *shop) breakLink(among []string, match, says string) (string, func()) {
+	node, repair := s.drop(among, match)
+	s.awaitOnlyProblem("link_broken", says)
+	return node, repair
+}
+
+// awaitOnlyProblem waits until exactly one problem has a reason and a text, and all others point to it.
+func (s *shop) awaitOnlyProblem(reason, says string) {
+	s.require("one problem says "+says, func(ctx context.Context) error {
+		list, err := s.problemsAt(ctx, nodes[0])
+		list = slices.DeleteFunc(list, func(p report.OpenProblem) bool {
+			return p.Severity == "note" || strings.HasPrefix(p.Advice, "solve problem")
+		})
+		if len(list) != 1 || list[0].Reason != reason || !strings.Contains(list[0].Cause, says) {
+			return errors.Join(fmt.Errorf("the problems are %+v", list), err)
+		}
+		return nil
+	})
 }

@@ -37,13 +37,14 @@ func TestLimitsAreNamed(t *testing.T) {
 	s.meshctl("network", "create", "--driver", "overlay", "--ipv6", "net")
 	s.meshctl("service", "create", "--quiet", "--name", "app", "--network", "net", "--constraint", "node.hostname==node1",
 		"--publish", "6000:5000", "--publish", "6000:5000/udp", "--publish", "6001:5001", "--label", "mesh.allow.to=any",
-		"meshd/sample", "sleep", "1h")
+		"--cap-add", "NET_ADMIN", "meshd/sample", "sleep", "1h")
 	app := s.container(0, "com.docker.swarm.service.name=app")
 	serveEcho(t, app, "4", netip.AddrPortFrom(netip.IPv4Unspecified(), 5000))
 	serveEcho(t, app, "4", netip.AddrPortFrom(app.addrs[0], 5001))
 	floating := s.labAddr(0, furtherAddr).String()
 	s.meshctl("address", "create", floating)
 	node.sh(t, "ip address add 2001:db8::1/128 dev lo; iptables -w -I DOCKER-USER -p tcp --dport 5000 -j DROP")
+	node.sh(t, "iptables -w -I DOCKER-USER -i br-+ -d 169.254.169.254 -j DROP")
 	// As vmxnet3 does, the second node's card gives TCP in the tunnel a wrong checksum.
 	need.Programs(t, "ethtool")
 	s.nodes[1].sh(t, `ethtool -K eth0 tx off; nft 'table netdev card { chain out { type filter hook egress device eth0 priority 0;
