@@ -11,10 +11,10 @@ const somePort = 40000
 // laterFlags returns those of the segments that follow the SYN of an ordinary connection.
 func laterFlags() []string { return []string{"ACK", "PSH,ACK", "FIN,ACK", "RST", "RST,ACK"} }
 
-// outgoing is the first packet of a container's own connection.
-func outgoing(container end) packet {
+// outgoing is a packet of a container's own connection, in some states of conntrack.
+func outgoing(container end, states ...string) packet {
 	container.port = somePort
-	return packet{from: container, to: end{outside: true}, states: []string{"NEW"}}
+	return packet{from: container, to: end{outside: true}, states: states}
 }
 
 // incoming is a response in such a connection.
@@ -101,7 +101,8 @@ func (j *judge) isRestricted(s step, p packet) bool {
 // judgeUnseen reports the rules about packets that the chain does not see here. A rule that treats all packets of a connection alike has
 // had its effect on the first one.
 func (j *judge) judgeUnseen(p, first packet) {
-	for _, s := range j.follow(p).steps {
+	opening, unseen := j.follow(first), j.follow(p)
+	for _, s := range unseen.steps {
 		varies := func(c condition) bool { return c.module != "" && !isPlainModule(c.module) }
 		// No client has the address of a cloud's metadata service.
 		toMetadata := func(r rule) bool { return r.prefix("-d").Addr().IsLinkLocalUnicast() }
@@ -109,7 +110,7 @@ func (j *judge) judgeUnseen(p, first packet) {
 		case j.isRestricted(s, p), p.reply && slices.ContainsFunc(s.path, toMetadata):
 		case slices.ContainsFunc(s.open, varies), s.rule().target == "NFQUEUE":
 			j.report(s.rule())
-		case s.rule().denies() && !s.appliesTo(first):
+		case s.rule().denies() && !opening.anticipates(s, unseen):
 			j.report(s.rule())
 		}
 	}

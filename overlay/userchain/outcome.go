@@ -53,19 +53,6 @@ func (s step) extended(r rule, p packet) (next step, ok bool) {
 	return next, true
 }
 
-// appliesTo reports whether another packet can match all rules of the step's path, under the same conditions.
-func (s step) appliesTo(p packet) bool {
-	var same step
-	for _, r := range s.path {
-		next, matches := same.extended(r, p)
-		if !matches {
-			return false
-		}
-		same = next
-	}
-	return s.equals(same)
-}
-
 // chains has rules by the name of their chain.
 type chains map[string][]rule
 
@@ -140,6 +127,19 @@ func (w *walk) visit(chain string, caller step) (decided bool) {
 // lacking returns the steps that another outcome lacks.
 func (o outcome) lacking(in outcome) []step {
 	return slices.DeleteFunc(slices.Clone(o.steps), func(s step) bool { return slices.ContainsFunc(in.steps, s.equals) })
+}
+
+// anticipates reports whether the outcome for a connection's first packet denies all connections that a step for its other packets does.
+func (o outcome) anticipates(s step, others outcome) bool {
+	for _, own := range o.steps {
+		switch {
+		case own.rule().denies() && (own.equals(s) || len(own.open) == 0):
+			return true
+		case own.rule().spares() && !slices.ContainsFunc(others.steps, own.equals):
+			return false
+		}
+	}
+	return false
 }
 
 // blame returns the rule because of which another packet, with another outcome, does not get the same step.

@@ -78,7 +78,8 @@ func (c Chain) Differing(ports []Port) []string {
 func (c Chain) DifferingForTasks() []string {
 	j := c.newJudge()
 	for _, container := range j.containers() {
-		j.compare(outgoing(container), outgoing(j.task))
+		j.compare(outgoing(container, "NEW"), outgoing(j.task, "NEW"))
+		j.compare(outgoing(container, "ESTABLISHED", "SNAT"), outgoing(j.task, "ESTABLISHED", "SNAT"))
 		j.compare(incoming(container), incoming(j.task))
 	}
 	j.judgeRulesBetweenContainers()
