@@ -75,9 +75,9 @@ func (all UserChains) Advice() string {
 	if slices.ContainsFunc(all, func(c userchain.Chain) bool { return c.Forwarded }) {
 		return "match the client and the port, but not the container's address or bridge; the interfaces of tasks are mv+"
 	}
-	return "use RETURN in place of ACCEPT, which overrules INPUT; match the client with -s or -i, and the port with " +
-		"-m conntrack --ctorigdstport, since rules see the node's address and the published port, not those of the container. " +
-		"They see only a connection's first packet, so add --ctstate NEW to those that count packets or match responses"
+	return "match the client with -s or -i, and the port with -m conntrack --ctorigdstport, since rules see the node's address and the " +
+		"published port, not those of the container. They see only a connection's first packet, so add --ctstate NEW to those that " +
+		"count packets or match responses. Use RETURN in place of ACCEPT, which overrules INPUT"
 }
 
 // Checks contains the reports of all nodes that answered.

@@ -3,6 +3,7 @@ package userchain
 import (
 	"net/netip"
 	"slices"
+	"strings"
 )
 
 // somePort stands for the source port of a connection.
@@ -62,6 +63,9 @@ func (j *judge) judgePort(container end, p Port) {
 // follow returns the outcome of DOCKER-USER, without the steps that mean containers where the packet has another machine.
 func (j *judge) follow(p packet) outcome {
 	o := j.chains.follow(p, name)
+	if o.unvisited != nil { // unknown is not equivalent
+		j.report(*o.unvisited)
+	}
 	o.steps = slices.DeleteFunc(o.steps, func(s step) bool {
 		return slices.ContainsFunc(s.open, func(c condition) bool {
 			subnet, _ := netip.ParsePrefix(c.value())
@@ -127,6 +131,22 @@ func (j *judge) judgeAccepts(p packet) {
 	for _, s := range w.steps {
 		if closes && s.rule().target == "ACCEPT" {
 			j.report(s.rule())
+		}
+	}
+}
+
+// judgeMarks reports the rules that mark the packets of containers, if another rule decides by a mark.
+func (j *judge) judgeMarks() {
+	readsMark := func(r rule) bool {
+		return !r.isOurs() && slices.ContainsFunc(r.conditions, func(c condition) bool { return strings.HasSuffix(c.module, "mark") })
+	}
+	if !slices.ContainsFunc(j.rules, readsMark) {
+		return
+	}
+	for _, r := range j.rules {
+		namesContainers := IsBridge(r.option("-i")) || IsBridge(r.option("-o")) || covers(j.bridges, r.prefix("-s"))
+		if strings.HasSuffix(r.target, "MARK") && namesContainers {
+			j.report(r)
 		}
 	}
 }

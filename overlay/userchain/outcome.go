@@ -1,7 +1,9 @@
 package userchain
 
 import (
+	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -10,6 +12,8 @@ type outcome struct {
 	steps []step
 	// final is the step that decides about all remaining packets, or nil.
 	final *step
+	// unvisited is the first rule beyond maxVisits, or nil.
+	unvisited *rule
 }
 
 // step is a rule that may decide about a packet.
@@ -25,16 +29,17 @@ func (s step) rule() rule { return s.path[len(s.path)-1] }
 
 // equals reports whether two steps have the same effect.
 func (s step) equals(other step) bool {
-	return !s.unsure && !other.unsure && s.rule().denies() == other.rule().denies() && s.conditions() == other.conditions()
+	return !s.unsure && !other.unsure && s.effect() == other.effect()
 }
 
-func (s step) conditions() string {
+// effect is the same text for all steps that treat the same packets in the same way.
+func (s step) effect() string {
 	texts := make([]string, len(s.open))
 	for i, c := range s.open {
 		texts[i] = c.String()
 	}
 	slices.Sort(texts)
-	return strings.Join(texts, "\n")
+	return strconv.FormatBool(s.rule().denies()) + "\n" + strings.Join(texts, "\n")
 }
 
 // extended returns the step with one more rule on its path. ok is false if the packet cannot match that rule.
@@ -48,6 +53,7 @@ func (s step) extended(r rule, p packet) (next step, ok bool) {
 			next.open, next.unsure = append(next.open, c), true
 		case depends:
 			next.open = append(next.open, c)
+		case holds:
 		}
 	}
 	return next, true
@@ -98,8 +104,12 @@ func (w *walk) visit(chain string, caller step) (decided bool) {
 	}
 	for _, r := range w.chains[chain] {
 		w.visits++
+		if w.visits > maxVisits {
+			w.unvisited = cmp.Or(w.unvisited, &r)
+			return false
+		}
 		s, matches := caller.extended(r, w.packet)
-		if !matches || w.visits > maxVisits {
+		if !matches {
 			continue
 		}
 		always := len(s.open) == len(caller.open)
@@ -126,7 +136,13 @@ func (w *walk) visit(chain string, caller step) (decided bool) {
 
 // lacking returns the steps that another outcome lacks.
 func (o outcome) lacking(in outcome) []step {
-	return slices.DeleteFunc(slices.Clone(o.steps), func(s step) bool { return slices.ContainsFunc(in.steps, s.equals) })
+	present := map[string]bool{}
+	for _, s := range in.steps {
+		if !s.unsure {
+			present[s.effect()] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(o.steps), func(s step) bool { return !s.unsure && present[s.effect()] })
 }
 
 // anticipates reports whether the outcome for a connection's first packet denies all connections that a step for its other packets does.

@@ -111,7 +111,8 @@ func cutOption(words []string) (c condition, rest []string) {
 // isPlainModule reports whether an extension only compares addresses, ports, states and the like. The others count packets, look into
 // them, or are unknown. They may decide differently for each packet of a connection.
 func isPlainModule(name string) bool {
-	return slices.Contains(strings.Fields("tcp udp multiport conntrack state comment set iprange geoip asn addrtype mac time icmp icmp6"), name)
+	const plain = "tcp udp multiport conntrack state comment set iprange geoip asn addrtype mac time icmp icmp6"
+	return slices.Contains(strings.Fields(plain), name)
 }
 
 // hasPort reports whether a list such as 80,8000:8010 has a port.

@@ -82,6 +82,7 @@ func (c Chain) DifferingForTasks() []string {
 		j.compare(outgoing(container, "ESTABLISHED", "SNAT"), outgoing(j.task, "ESTABLISHED", "SNAT"))
 		j.compare(incoming(container), incoming(j.task))
 	}
+	j.judgeMarks()
 	j.judgeRulesBetweenContainers()
 	return j.found
 }
