@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
@@ -36,6 +37,7 @@ type fakes struct {
 	paths       map[netip.Addr]overlay.Path
 	readings    int // the number of calls of Paths
 	limit       int
+	links       []report.Peer
 	attached    []overlay.Attachment
 	encrypted   []overlay.EncryptedPeer
 	held        ipvs.State
@@ -230,7 +232,8 @@ func (f *fakes) observer(t testing.TB) *Observer {
 			Tables: func() (map[string]conntable.Status, error) {
 				return map[string]conntable.Status{"balancer": {Connections: 3, Limit: 1024, Refused: 2}}, nil
 			},
-			Maps: func() ([]MapFill, error) { return []MapFill{{"balancer", "slots", 7, 100}}, nil },
+			Peers: func() []report.Peer { return f.links },
+			Maps:  func() ([]MapFill, error) { return []MapFill{{"balancer", "slots", 7, 100}}, nil },
 		},
 		Version: "1.2.3", Clock: func() time.Time { return time.Unix(1000, 0) },
 	})

@@ -3,6 +3,7 @@ package observe
 import (
 	"fmt"
 
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
 )
@@ -45,6 +46,7 @@ func (t *tracer) remoteHop(who string, p overlay.Path, e protocol.Endpoint, know
 		name = fmt.Sprintf("node %s at %s", nodeName(node), p.Node)
 	}
 	t.ok("endpoint", "%s is on %s", who, name)
+	link := t.linkOf(p)
 	switch {
 	case known && node.Down && !node.Responds:
 		t.broken("tunnel", "docker node ls shows its state; new connections go to other nodes", "%s is down", name)
@@ -58,9 +60,24 @@ func (t *tracer) remoteHop(who string, p overlay.Path, e protocol.Endpoint, know
 		t.broken("encryption", "the log of its meshd has the reason", "%s has not sent a WireGuard key yet, and packets of this network are never sent unencrypted (dropped: not-encrypted)", name)
 	case p.NoWay != "":
 		t.broken("tunnel", "ip route get "+p.Node.String(), "this machine has no route to %s: %s", name, p.NoWay)
+	case link.State == report.LinkBroken && !p.Direct:
+		t.broken("tunnel", link.Advice, "%s", link.Fault)
+	case link.State == report.LinkBroken:
+		t.unseen("tunnel", "packets that cannot be sent directly may be lost: %s", link.Fault)
+		t.tunnel(name, p)
 	default:
 		t.tunnel(name, p)
 	}
+}
+
+// linkOf returns what the node's probes have found on a path, or the zero Peer.
+func (t *tracer) linkOf(p overlay.Path) report.Peer {
+	for _, link := range t.o.Links() {
+		if link.Addr == p.Node && (link.Path == "encrypted") == p.Encrypted {
+			return link
+		}
+	}
+	return report.Peer{}
 }
 
 func (t *tracer) tunnel(name string, p overlay.Path) {

@@ -8,6 +8,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/dns"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
@@ -82,6 +83,10 @@ func TestTrace(t *testing.T) {
 		"VIP not held": {to: "web", want: from + "name network vip!", says: "the kernel does not hold it", change: func(f *fakes) { f.held.Services = nil }},
 		"small MTU": {to: "10.0.1.12", want: from + "network endpoint tunnel mtu!", says: "exceed the route's MTU of 1420", change: func(f *fakes) {
 			f.change("10.0.1.12", func(p *overlay.Path) { p.Way.MTU = 1420 })
+		}},
+		"closed port": {to: "10.0.1.12", want: from + "network endpoint tunnel!", says: "no tunnel packet", change: func(f *fakes) {
+			f.links = []report.Peer{{Addr: f.view.Nodes[1].DataAddr, Path: "tunnel", State: report.LinkBroken, Fault: "no tunnel packet"}}
+			f.links[0].Advice = "open the port"
 		}},
 		"no route": {to: "10.0.1.12", want: from + "network endpoint tunnel!", says: "network is unreachable", change: func(f *fakes) {
 			f.change("10.0.1.12", func(p *overlay.Path) { p.NoWay = "network is unreachable" })
