@@ -49,6 +49,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -412,7 +413,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	calls.HandleFunc("GET "+recent.Path, d.proxy.ServeRecent)
 	calls.Handle(disk.OrderPath, d.disk)
 	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.Puller.KeepImage))
-	for _, path := range []string{"check", "flows", "peers", "trace", "doctor", "try", "activity", "volumes", "containers", "unmounted", "bundle"} {
+	for path := range strings.FieldsSeq("check flows peers trace doctor try activity volumes containers unmounted bundle") {
 		calls.Handle("GET "+report.NetPath+path, d.api)
 	}
 	calls.Handle("POST "+demand.NodePath, rpc.Handler(d.meter.Report))

@@ -43,7 +43,7 @@ func (d *Daemon) startHolder(ctx context.Context, prefix string, spec helper.Spe
 	if spec.Program, err = os.Executable(); err != nil {
 		return "", nil, err
 	}
-	if err := d.runner.Helpers.RemoveStale(ctx); err != nil { // left over if the daemon was killed
+	if err := d.runner.Helpers.RemoveStale(ctx, ""); err != nil { // left over if the daemon was killed
 		return "", nil, err
 	}
 	spec.Name, spec.Args = prefix+strings.ToLower(rand.Text()[:12]), []string{HoldCommand}

@@ -64,14 +64,31 @@ func (o *Overlay) setResponder(s State, host hostInfo) error {
 	if o.cfg.Driver != DriverBridge {
 		routes.Tunnel.Loopback = host.loopback
 	}
+	widest := s.widestNetwork(TransportVXLAN)
 	for _, p := range s.Peers {
-		routes.Peers[p.Addr.WithZone("")] = probe.Peer{Addr: p.Addr, MTU: host.paths[p.Addr].MTU}
+		routes.Peers[p.Addr.WithZone("")] = probe.Peer{Addr: p.Addr, MTU: widest.limitMTU(host.paths[p.Addr].MTU)}
 	}
 	o.links = tunnelLinks(s, host)
 	if slices.ContainsFunc(s.Networks, Network.encrypted) {
 		o.links = append(o.links, addWireGuard(&routes, s, host)...)
 	}
 	return o.responder.Set(routes)
+}
+
+// widestNetwork returns a network with the largest MTU among those that take the tunnel, or WireGuard. A user who has lowered the MTU of
+// all networks to what the path carries has no fault.
+func (s State) widestNetwork(way Transport) Network {
+	widest := Network{Transport: way}
+	for _, n := range s.Networks {
+		switch {
+		case n.encrypted() != (way == TransportWireGuard):
+		case n.MTU == 0:
+			return Network{Transport: way}
+		default:
+			widest.MTU = max(widest.MTU, n.MTU)
+		}
+	}
+	return widest
 }
 
 // tunnelLinks returns the links to the peers with which this node has a network that is not encrypted.
@@ -85,11 +102,12 @@ func tunnelLinks(s State, host hostInfo) (links []UsedLink) {
 			shared[e.Node] = shared[e.Node] || !s.network(e.VNI).encrypted()
 		}
 	}
+	widest := s.widestNetwork(TransportVXLAN)
 	for _, p := range s.Peers {
 		if !p.Addr.IsValid() || !everywhere && !shared[p.Addr] {
 			continue
 		}
-		l := UsedLink{Link{Peer: p.Addr.WithZone("")}, p.ID, TransportVXLAN, host.paths[p.Addr].MTU, s.VXLANPort}
+		l := UsedLink{Link{Peer: p.Addr.WithZone("")}, p.ID, TransportVXLAN, widest.limitMTU(host.paths[p.Addr].MTU), s.VXLANPort}
 		if host.direct(p) {
 			l.Transport = TransportDirect
 		}
@@ -100,7 +118,7 @@ func tunnelLinks(s State, host hostInfo) (links []UsedLink) {
 
 // addWireGuard adds the devices and sessions of WireGuard to the routes, and returns their links.
 func addWireGuard(routes *probe.Routes, s State, host hostInfo) (links []UsedLink) {
-	routes.WireGuard = probe.WireGuard{MTU: innerMTU(s, host, Network{Transport: TransportWireGuard}), Inside: insideAddr(s.ID)}
+	routes.WireGuard = probe.WireGuard{MTU: innerMTU(s, host, s.widestNetwork(TransportWireGuard)), Inside: insideAddr(s.ID)}
 	for _, d := range host.wireguard {
 		routes.WireGuard.Devices = append(routes.WireGuard.Devices, d.ifindex)
 	}

@@ -42,7 +42,9 @@ func TestJudge(t *testing.T) {
 		harm              func([]Report)
 	}{
 		{"nothing", "", "", func([]Report) {}},
-		{"tunnel", "overlay", "two -> one: no tunnel packet arrives at UDP port 4789", func(r []Report) { r[0].Ways[0].Arrived = overlay.Arrival{} }},
+		{"tunnel", "overlay", "two -> one: no tunnel packet arrives at UDP port 4789", func(r []Report) {
+			r[0].Ways[0].Arrived = overlay.Arrival{}
+		}},
 		{"MTU", "MTU", "one -> two: small packets arrive, those of 1500 bytes do not", func(r []Report) { r[1].Ways[0].Arrived.Full = false }},
 		{"gossip", "gossip", "one -> two: UDP: late", func(r []Report) { r[0].Ways[0].GossipUDP = "late" }},
 		{"gossip's streams", "gossip", "one -> two: TCP: shut", func(r []Report) { r[0].Ways[0].GossipTCP = "shut" }},

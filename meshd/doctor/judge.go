@@ -146,5 +146,6 @@ func (p pair) wireGuard() []Finding {
 	}
 	const advice = "its handshake passed less than three minutes ago: look for what has changed since, in firewalls or NAT for WireGuard's " +
 		"UDP ports, and see meshctl net check"
-	return []Finding{problem(CheckEncryption, advice, "%s -> %s: there is a WireGuard session, but no packet arrives through it", p.peer, p.node)}
+	const silent = "%s -> %s: there is a WireGuard session, but no packet arrives through it"
+	return []Finding{problem(CheckEncryption, advice, silent, p.peer, p.node)}
 }

@@ -93,13 +93,19 @@ func (f LinkFault) explain(from, to string) (check, says, advice string) {
 		return "loss", fmt.Sprintf("about %d %% of the probes get no response", f.Percent),
 			"look for an overloaded or faulty link between them: ip -s link on both machines shows errors and drops"
 	case FaultSource:
-		return "overlay", fmt.Sprintf("tunnel packets come from %s instead of %s, and are dropped as those of an unknown sender", f.Source, f.Sender),
+		const foreign = "tunnel packets come from %s instead of %s, and are dropped as those of an unknown sender"
+		return "overlay", fmt.Sprintf(foreign, f.Source, f.Sender),
 			fmt.Sprintf("NAT on the way or a route on %s changes the source: exempt packets between nodes from NAT, "+
 				"or let %[1]s join with --data-path-addr %s", from, f.Source)
 	case FaultFiltered:
 		return "overlay", "tunnel packets reach the machine, but are dropped there",
 			fmt.Sprintf("open UDP port %d in the firewall of %s. If no rule is the cause, see its rp_filter and meshctl net check", f.Port, to)
+	default:
+		return f.explainSilence()
 	}
+}
+
+func (f LinkFault) explainSilence() (check, says, advice string) {
 	const where = "in the firewalls of both machines and of the network, and forward it if there is NAT"
 	if f.Encrypted {
 		return CheckEncryption, fmt.Sprintf("no packet arrives through WireGuard at UDP port %d", f.Port),

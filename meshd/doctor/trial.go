@@ -13,10 +13,10 @@ import (
 // failure.
 type Trial struct {
 	// Error is the reason why no container could run the tests. All other fields are empty then. Engineless is true if the engine
-	// does not answer, which Machine reports, too.
-	Error      string
-	Engineless bool
-	Tried      ContainerResults
+	// does not answer, which Machine reports, too. Refused is true if it has answered that it cannot start the container.
+	Error               string
+	Engineless, Refused bool
+	Tried               ContainerResults
 	// Resolver is the address on which the node's resolver listens. Containers reach it on port 53 of their gateway.
 	Resolver netip.AddrPort
 	// Servers are the machine's name servers. Silent are those that do not answer the machine.
@@ -38,9 +38,11 @@ type Trial struct {
 	Devices []DeviceCall
 	// Known is true if the managers have sent the container's name and port to the node.
 	Known bool
-	// Self is the result of the machine's own connection to Published. Calls are those of other nodes.
-	Self  CallResult
-	Calls []PortCall
+	// Self is the result of the machine's own connection to SelfAt. That is Published, or an address that the machine has. Calls are the
+	// connections of other nodes to Published.
+	Self   CallResult
+	SelfAt netip.AddrPort
+	Calls  []PortCall
 	// Input and Forward are the firewall's chains with rules that refuse packets.
 	Input, Forward []string
 }
@@ -70,20 +72,27 @@ func (t Trial) Findings() []Finding {
 	return append([]Finding{t.names(), t.egress(), t.published()}, t.devices()...)
 }
 
-// Hindrance returns why the tests could not run, or "" if they have.
+// Hindrance returns why the trial says nothing about this machine, or "" if it does.
 func (t Trial) Hindrance() string {
-	if t.Error == "" && !t.Known {
+	switch {
+	case t.Refused:
+		return ""
+	case t.Error == "" && !t.Known:
 		return "the port of the container was not published in time"
 	}
 	return t.Error
 }
 
-// Faults returns the problems that lie on this machine. A firewall in front of it or a silent name server is none.
+// Faults returns the problems that lie on this machine. A firewall in front of it or a silent name server is none. Nor is a rule
+// that keeps containers from the gateway, which may be meant that way.
 func (t Trial) Faults() (out []Finding) {
+	if t.Refused {
+		return t.Findings()
+	}
 	if t.Tried.Own != "" {
 		out = append(out, t.names())
 	}
-	if t.Reached.IsValid() && !t.Tried.Reached.IsValid() {
+	if t.Reached.IsValid() && !t.Tried.Reached.IsValid() && len(t.Forward) == 0 {
 		out = append(out, t.egress())
 	}
 	if f, fails := t.publishedFault(); fails {
@@ -138,9 +147,9 @@ const checkPublished = "published ports"
 
 // publishedFault finds what is wrong with the published port on this machine itself.
 func (t Trial) publishedFault() (f Finding, fails bool) {
-	if t.Self.Error != "" && !t.Foreign {
+	if t.Self.Error != "" && t.SelfAt.IsValid() {
 		return problem(checkPublished, ruleAdvice(t.Input, "this machine to reach its own addresses", "see meshctl net check"),
-			"this machine does not reach a container at its own address %s: %s", t.Published, t.Self.Error), true
+			"this machine does not reach a container at its own address %s: %s", t.SelfAt, t.Self.Error), true
 	}
 	for _, c := range append([]PortCall{{"this machine", t.Self}}, t.Calls...) {
 		if c.LostSYN {
@@ -171,13 +180,14 @@ func (t Trial) published() Finding {
 		return problem(check, "see journalctl -u meshd, and meshctl net check", "port %d of a container was not published within seconds", t.Published.Port())
 	case len(failed) == 0 && len(reached) > 0:
 		return passed(check, "%s reaches a container at %s", strings.Join(reached, ", "), t.Published)
-	case len(failed) == 0 && t.Self.Error == "":
+	case len(failed) == 0 && !t.Foreign:
 		return passed(check, "this machine reaches a container at its own address %s; no other node could test it", t.Published)
 	case len(failed) == 0:
-		return Finding{Check: check, Level: Unseen, Says: fmt.Sprintf("this machine does not have the address %s, and no other node could test it", t.Published.Addr())}
+		says := fmt.Sprintf("this machine does not have the address %s, and no other node could test it", t.Published.Addr())
+		return Finding{Check: check, Level: Unseen, Says: says}
 	}
 	says := fmt.Sprintf("a container is not reached at %s by %s", t.Published, strings.Join(failed, "; by "))
-	if t.Self.Error == "" {
+	if !t.Foreign {
 		says += "; this machine itself reaches it there"
 	}
 	const selected = ". If only selected ports should be open, ignore this"

@@ -13,7 +13,8 @@ func successfulTrial() Trial {
 	return Trial{
 		Tried: ContainerResults{Reached: gateway}, Reached: gateway, Beyond: []netip.Addr{gateway, server.Addr()}, Servers: []netip.AddrPort{server},
 		Resolver: netip.MustParseAddrPort("10.255.0.1:7953"), Published: netip.MustParseAddrPort("192.0.2.9:20001"), Known: true,
-		Calls: []PortCall{{By: "two"}}, Input: []string{"inet strict in"}, Forward: []string{"inet strict through"},
+		SelfAt: netip.MustParseAddrPort("192.0.2.9:20001"),
+		Calls:  []PortCall{{By: "two"}}, Input: []string{"inet strict in"}, Forward: []string{"inet strict through"},
 	}
 }
 
@@ -38,11 +39,13 @@ func TestTrialFindings(t *testing.T) {
 		{"no route", "egress", func(t *Trial) { t.Tried.Reached, t.Reached, t.NoWay = netip.Addr{}, netip.Addr{}, true }, Problem, "neither this machine nor", "ip route"},
 		{"silence", "egress", func(t *Trial) { t.Tried.Reached, t.Reached = netip.Addr{}, netip.Addr{} }, Unseen, "neither a container nor", "may just not respond"},
 		{"alone", "published ports", func(t *Trial) { t.Calls = nil }, OK, "no other node could test it", ""},
-		{"alone, and out of reach", "published ports", func(t *Trial) { t.Calls, t.Self.Error = nil, "timeout" }, Problem, "this machine does not reach", "inet strict in"},
+		{"alone, and out of reach", "published ports", func(t *Trial) { t.Calls, t.Self.Error = nil, "timeout" },
+			Problem, "this machine does not reach", "inet strict in"},
 		{"denied", "published ports", func(t *Trial) { t.Calls[0].Error = "timeout" }, Problem, "by two: timeout; this machine itself reaches it", "inet strict in"},
 		{"lost on the way", "published ports", func(t *Trial) { t.Calls[0].Error, t.Input = "timeout", nil }, Problem, "by two: timeout", "no rule that refuses packets was found"},
 		{"address of another machine", "published ports", func(t *Trial) { t.Calls[0].Error, t.Foreign = "timeout", true }, Problem, "does not have that address", "correct the advertised address"},
-		{"alone behind NAT", "published ports", func(t *Trial) { t.Calls, t.Self.Error, t.Foreign = nil, "timeout", true }, Unseen, "no other node could test it", ""},
+		{"alone behind NAT", "published ports", func(t *Trial) { t.Calls, t.Foreign = nil, true },
+			Unseen, "no other node could test it", ""},
 		{"hidden by the ingress network", "egress", func(t *Trial) {
 			t.Tried.Reached, t.Own = netip.Addr{}, []netip.Prefix{netip.MustParsePrefix("192.0.2.7/24")}
 		}, Problem, "it lies in the subnet", "--subnet"},
@@ -86,9 +89,11 @@ func TestFaultsLieOnTheMachine(t *testing.T) {
 		"a firewall in front of it": {func(t *Trial) { t.Calls[0].Error = "timeout" }, ""},
 		"silent name servers":       {func(t *Trial) { t.Tried.Outside, t.Silent = "timeout", t.Servers }, ""},
 		"no way out at all":         {func(t *Trial) { t.Tried.Reached, t.Reached, t.NoWay = netip.Addr{}, netip.Addr{}, true }, ""},
-		"behind NAT":                {func(t *Trial) { t.Self.Error, t.Foreign = "timeout", true }, ""},
+		"behind NAT":                {func(t *Trial) { t.Calls[0].Error, t.Foreign = "timeout", true }, ""},
+		"a rule of the owner":       {func(t *Trial) { t.Tried.Reached, t.Forward = netip.Addr{}, []string{"ip filter FORWARD"} }, ""},
+		"no container starts":       {func(t *Trial) { *t = Trial{Error: "no such driver", Refused: true} }, "no such driver"},
 		"no resolver":               {func(t *Trial) { t.Tried.Own = "timeout" }, "the cluster's names"},
-		"not forwarded":             {func(t *Trial) { t.Tried.Reached = netip.Addr{} }, "does not reach 192.0.2.1"},
+		"not forwarded":             {func(t *Trial) { t.Tried.Reached, t.Forward = netip.Addr{}, nil }, "does not reach 192.0.2.1"},
 		"only others get through":   {func(t *Trial) { t.Self.Error = "timeout" }, "this machine does not reach a container"},
 		"a lost SYN of the machine": {func(t *Trial) { t.Self.LostSYN = true }, "from this machine"},
 		"a lost SYN of a peer":      {func(t *Trial) { t.Calls[0].LostSYN = true }, "from two"},

@@ -34,6 +34,8 @@ type setup struct {
 type proof struct {
 	setup
 	Passed bool `json:",omitempty"`
+	// Portless says that the trial that has passed had no address at which to call its published port.
+	Portless bool `json:",omitempty"`
 	// Failures counts the last trials that have failed. Fault says what the last one has found.
 	Failures int    `json:",omitempty"`
 	Fault    string `json:",omitempty"`
@@ -67,8 +69,8 @@ func (e *Examiner) isProven(n *node.Node) bool {
 func Prove(ctx context.Context, e *Examiner, n *node.Node) {
 	pause := tick.Backoff{Min: firstPause, Max: longestPause}
 	for !e.isProven(n) && n.Agent.Manager(ctx) != "" {
-		t, err := e.sharedTrial(ctx, n)
-		if err != nil || e.isProven(n) {
+		t := (<-e.startTrial(ctx, n)).Val.(doctor.Trial) // its container is gone before the node leaves
+		if ctx.Err() != nil || e.isProven(n) {
 			return
 		}
 		if t.Hindrance() == "" && e.currentProof().Failures < maxFailures {
@@ -80,7 +82,7 @@ func Prove(ctx context.Context, e *Examiner, n *node.Node) {
 
 // noteTrial updates the proof. A trial that could not run shows nothing, and a failure does not undo a proof.
 func (e *Examiner) noteTrial(n *node.Node, t doctor.Trial) {
-	if e.isProven(n) || e.ctx.Err() != nil {
+	if e.isProven(n) {
 		return
 	}
 	e.mu.Lock()
@@ -93,7 +95,7 @@ func (e *Examiner) noteTrial(n *node.Node, t doctor.Trial) {
 	case t.Hindrance() != "":
 		e.log.Info("cannot test the container network yet", "error", t.Hindrance())
 	case len(faults) == 0:
-		e.proof = proof{setup: now, Passed: true}
+		e.proof = proof{setup: now, Passed: true, Portless: !t.SelfAt.IsValid()}
 		e.log.Info("container network tested", "kernel", now.Kernel)
 	default:
 		e.proof.Failures, e.proof.Fault = e.proof.Failures+1, faults[0].Check+": "+faults[0].Says
@@ -131,7 +133,11 @@ func (e *Examiner) proveNow(ctx context.Context) ([]doctor.Finding, error) {
 	found := t.Faults()
 	switch {
 	case e.isProven(n):
-		found = []doctor.Finding{{Check: doctor.CheckTrial, Level: doctor.OK, Says: "a container resolves names and serves a published port"}}
+		says := "a container resolves names and serves a published port"
+		if e.currentProof().Portless {
+			says = "a container resolves names; its published port was not tested, since it is open on no address"
+		}
+		found = []doctor.Finding{{Check: doctor.CheckTrial, Level: doctor.OK, Says: says}}
 	case t.Hindrance() != "":
 		found = []doctor.Finding{{Check: doctor.CheckTrial, Level: doctor.Unseen, Says: "not tested yet: " + t.Hindrance()}}
 	}

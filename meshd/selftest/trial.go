@@ -18,6 +18,7 @@ import (
 
 	"github.com/containerd/errdefs"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
@@ -56,18 +57,24 @@ func (e *Examiner) TryContainer(ctx context.Context) ([]doctor.Finding, error) {
 	return t.Findings(), nil
 }
 
-// sharedTrial runs a trial, or waits for the one that is running. Each counts for the node's proof.
-func (e *Examiner) sharedTrial(ctx context.Context, n *node.Node) (doctor.Trial, error) {
-	found := e.trials.DoChan("", func() (any, error) {
-		t, err := e.trial(n)
+// startTrial starts a trial that ends with ctx at the latest, or joins the one that is running. Each counts for the node's proof.
+func (e *Examiner) startTrial(ctx context.Context, n *node.Node) <-chan singleflight.Result {
+	return e.trials.DoChan("", func() (any, error) {
+		t, err := e.trial(ctx, n)
 		if err != nil {
-			t = doctor.Trial{Error: err.Error(), Engineless: t.Engineless}
+			t = doctor.Trial{Error: err.Error(), Engineless: t.Engineless, Refused: t.Refused}
 		}
-		e.noteTrial(n, t)
+		if ctx.Err() == nil {
+			e.noteTrial(n, t)
+		}
 		return t, nil
 	})
+}
+
+// sharedTrial returns the result of a trial. That trial goes on when ctx ends, since other requests may wait for it.
+func (e *Examiner) sharedTrial(ctx context.Context, n *node.Node) (doctor.Trial, error) {
 	select {
-	case r := <-found:
+	case r := <-e.startTrial(e.ctx, n):
 		return r.Val.(doctor.Trial), nil
 	case <-ctx.Done():
 		return doctor.Trial{}, ctx.Err()
@@ -75,10 +82,10 @@ func (e *Examiner) sharedTrial(ctx context.Context, n *node.Node) (doctor.Trial,
 }
 
 // trial starts a container, runs the tests and removes the container.
-func (e *Examiner) trial(n *node.Node) (t doctor.Trial, err error) {
-	ctx, cancel := context.WithTimeout(e.ctx, startTime)
+func (e *Examiner) trial(life context.Context, n *node.Node) (t doctor.Trial, err error) {
+	ctx, cancel := context.WithTimeout(life, startTime)
 	defer cancel()
-	if err := e.cfg.Runner.Helpers.RemoveStale(ctx); err != nil { // left over if the daemon was killed
+	if err := e.cfg.Runner.Helpers.RemoveStale(ctx, helper.DoctorPrefix); err != nil { // left over if the daemon was killed
 		t.Engineless = errdefs.IsUnavailable(err)
 		return t, err
 	}
@@ -103,6 +110,7 @@ func (e *Examiner) trial(n *node.Node) (t doctor.Trial, err error) {
 	}
 	container, err := e.cfg.Runner.Helpers.Start(ctx, spec)
 	if err != nil {
+		t.Refused = ctx.Err() == nil && !errdefs.IsUnavailable(err)
 		return t, err
 	}
 	defer func() {
@@ -111,14 +119,16 @@ func (e *Examiner) trial(n *node.Node) (t doctor.Trial, err error) {
 		}
 	}()
 	given.Done()
-	t, err = e.runTests(n, container, spec, word)
+	t, err = e.runTests(life, n, container, spec, word)
 	t.Resolver = resolverAt(view)
 	return t, err
 }
 
 // runTests runs the tests in a started container, and the same ones on the machine. The container's port sends word.
-func (e *Examiner) runTests(n *node.Node, container *helper.Container, spec helper.Spec, word string) (t doctor.Trial, err error) {
-	ctx, cancel := context.WithTimeout(e.ctx, testTime)
+func (e *Examiner) runTests(
+	ctx context.Context, n *node.Node, container *helper.Container, spec helper.Spec, word string,
+) (t doctor.Trial, err error) {
+	ctx, cancel := context.WithTimeout(ctx, testTime)
 	defer cancel()
 	t.Servers = machine.NameServers()
 	t.Own = spec.Network.Addrs
@@ -215,7 +225,15 @@ func (e *Examiner) tryPublished(ctx context.Context, n *node.Node, t *doctor.Tri
 	ctx, cancel := context.WithTimeout(ctx, tryTime)
 	defer cancel()
 	var all sync.WaitGroup
-	all.Go(func() { t.Self = doctor.Call(ctx, t.Published, word) })
+	switch {
+	case !t.Foreign:
+		t.SelfAt = t.Published
+	case len(t.Devices) > 0:
+		t.SelfAt = t.Devices[0].At
+	}
+	if t.SelfAt.IsValid() {
+		all.Go(func() { t.Self = doctor.Call(ctx, t.SelfAt, word) })
+	}
 	if own.IsValid() {
 		all.Go(func() { t.Calls = e.checkFromPeer(ctx, callers, t.Published) })
 	}

@@ -48,6 +48,7 @@ func (s *seen) note(m message) {
 		}
 	case shapeSmall:
 		s.Small, s.Size = true, m.size
+	default:
 	}
 }
 

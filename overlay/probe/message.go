@@ -57,8 +57,9 @@ func (m message) packetSize() int {
 		return m.size
 	case shapeSized:
 		return min(m.length, m.size)
+	default:
+		return 0
 	}
-	return 0
 }
 
 // appendTo appends the message to b, and zeros until b has a length.

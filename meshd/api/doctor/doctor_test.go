@@ -37,7 +37,8 @@ func TestNodesThatTakeNoPart(t *testing.T) {
 	for _, state := range []swarm.LocalNodeState{swarm.LocalNodeStateError, swarm.LocalNodeStateLocked, swarm.LocalNodeStatePending} {
 		node := new(membertest.Node)
 		node.SetState(state, nil)
-		if found := (&Handlers{Node: node}).membershipFindings(t.Context(), doctor.Report{}); len(found) != 1 || found[0].Level != doctor.Problem {
+		found := (&Handlers{Node: node}).membershipFindings(t.Context(), doctor.Report{})
+		if len(found) != 1 || found[0].Level != doctor.Problem {
 			t.Errorf("%s: found %+v, want one problem", state, found)
 		}
 	}

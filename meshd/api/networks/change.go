@@ -207,6 +207,9 @@ func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	return member.OnManager(h.Node, func(w http.ResponseWriter, r *http.Request, c member.Control) error {
+		if n.Spec.Ingress {
+			awaitTrials(r.Context(), c.Store(), n.ID)
+		}
 		awaitDetached(r.Context(), c.Store(), n.ID)
 		var stopping bool // "docker stack rm" does not wait for its tasks
 		err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
@@ -254,8 +257,19 @@ func (h *Handlers) awaitPruned(ctx context.Context, id string, limit time.Durati
 	}
 }
 
-// detachTimeout limits how long awaitDetached waits.
-const detachTimeout = 3 * time.Second
+// detachTimeout limits how long awaitDetached waits, and trialTimeout how long awaitTrials does.
+const detachTimeout, trialTimeout = 3 * time.Second, 30 * time.Second
+
+// awaitTrials waits until no node tests its network, as it does after "swarm init". Only the container of such a test is attached to the
+// ingress network alone.
+func awaitTrials(ctx context.Context, st *store.Store, ingress string) {
+	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
+	defer cancel()
+	isTrial := func(t *store.Task) bool {
+		return t.Attached() && len(t.Spec.Networks) == 1 && tasklife.Wanted(t) && !tasklife.Ended(t)
+	}
+	_ = st.Await(ctx, func(v *store.View) bool { return !slices.ContainsFunc(v.TasksOnNetwork(ingress), isTrial) })
+}
 
 // awaitDetached waits until no container without a service is on a network. Such containers may have been removed a moment
 // ago, and their nodes have not reported it yet. After the timeout, the client gets an error with the container's task.

@@ -137,6 +137,10 @@ func (w *Watcher) Check(ctx context.Context) []doctor.Finding {
 	const check, maxLinks = "paths", 20
 	absent := w.absentNodes()
 	links := slices.DeleteFunc(slices.Clone(w.cfg.Overlay.Links()), func(l overlay.UsedLink) bool { return absent[l.ID] })
+	_, nodes := w.cfg.Cluster()
+	if len(links) == 0 && len(nodes) > 1 {
+		return []doctor.Finding{{Check: check, Level: doctor.Unseen, Says: "not measured: no other node responds, or this one has no path yet"}}
+	}
 	rand.Shuffle(len(links), func(i, j int) { links[i], links[j] = links[j], links[i] })
 	links = links[:min(len(links), maxLinks)]
 	results, err := w.visit(ctx, links)

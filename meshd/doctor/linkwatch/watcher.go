@@ -2,7 +2,7 @@
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// Every ten seconds, a node visits the next four links with a few probes, so the cost does not grow with the cluster. A lost probe is no
+// Every ten seconds, a node sends a few probes to the next four peers, so the cost does not grow with the cluster. A lost probe is no
 // fault yet. The peer may be busy, or have no responder. So the node examines that link: it sends probes for three seconds, and asks the
 // peer through a manager to do the same (witness.go). The peer's reply proves that its responder has run all that time, and tells in which
 // direction packets are lost. A link is broken after three such examinations in a row have found a fault.
@@ -29,7 +29,7 @@ import (
 const (
 	// interval is the time between two turns. The daemon wakes up then anyway; see package tick.
 	interval = 10 * time.Second
-	// visitsPerTurn is the number of links that a turn visits, besides the broken ones.
+	// visitsPerTurn is the number of plain links, and of encrypted ones, that a turn visits besides the broken ones.
 	visitsPerTurn = 4
 	// maxTroubled limits the links that are broken, or have failed their last examination. It covers a cluster of 25 nodes.
 	maxTroubled = 24
@@ -105,12 +105,14 @@ func (w *Watcher) nextVisits() (due []overlay.UsedLink) {
 	w.credit = min(w.credit+1, maxTroubled)
 	w.updateLinks(used, absent)
 	var next, others []*link
+	visits := map[bool]int{} // by link.Encrypted
 	for _, l := range w.queue {
 		switch {
 		case l.unused > 0 || absent[l.ID]:
 		case l.troubled():
 			due = append(due, l.UsedLink)
-		case len(next) < visitsPerTurn:
+		case visits[l.Encrypted] < visitsPerTurn:
+			visits[l.Encrypted]++
 			due, next = append(due, l.UsedLink), append(next, l)
 			continue
 		}
@@ -153,7 +155,8 @@ func (w *Watcher) updateLinks(used []overlay.UsedLink, absent map[string]bool) {
 	})
 }
 
-// linkFor returns the link to a peer. A new one gets a random place in the queue, so that not all nodes visit a new node at once. w.mu is held.
+// linkFor returns the link to a peer. A new one gets a random place in the queue, so that not all nodes visit a new node at once.
+// w.mu is held.
 func (w *Watcher) linkFor(q Question) *link {
 	if w.links[q] == nil {
 		l := &link{state: report.LinkUnmeasured, unused: 1}
@@ -263,8 +266,9 @@ func pathOf(u overlay.UsedLink) string {
 		return "direct"
 	case overlay.TransportWireGuard:
 		return "encrypted"
+	default:
+		return "tunnel"
 	}
-	return "tunnel"
 }
 
 // names has the names of the nodes for users.

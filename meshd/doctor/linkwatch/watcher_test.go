@@ -172,7 +172,8 @@ func between(chance float64, kinds ...int) harm {
 // The problem follows within 25 seconds.
 func TestFaultsAreFoundAndEnd(t *testing.T) {
 	for says, h := range map[string]harm{
-		"n3 -> n7: no tunnel packet arrives at UDP port 4789":                                                          between(1, small, full, tcp),
+		"n3 -> n7: no tunnel packet arrives at UDP port 4789": between(1, small, full, tcp),
+
 		"n3 -> n7: small packets arrive, those of 1500 bytes do not; the path between the machines carries 1400 bytes": between(1, full),
 		"n3 -> n7: TCP in the tunnel is lost or has a wrong checksum, although other packets arrive":                   between(1, tcp),
 	} {

@@ -128,7 +128,8 @@ func (b brokenLinks) problemsOf(nodes ...string) (ids []string) {
 	return ids
 }
 
-// blame makes the broken links of nodes the causes of a finding. A problem that was listed before its cause stays, so its advice points there.
+// blame makes the broken links of nodes the causes of a finding. A problem that was listed before its cause stays, so its advice
+// points there.
 func (b brokenLinks) blame(c *Case, f *Finding, nodes ...string) {
 	for _, id := range b.problemsOf(nodes...) {
 		f.CausedBy = append(f.CausedBy, id)

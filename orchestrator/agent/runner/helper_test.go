@@ -42,7 +42,7 @@ func (f *fixture) testHelper(t *testing.T) {
 	if line, err := bufio.NewReader(h).ReadString('\n'); line != "hello\n" {
 		t.Errorf("it answers %q, %v", line, err)
 	}
-	if err := f.Helpers.RemoveStale(f.ctx); err != nil || left() != "1 containers, 1 images" {
+	if err := f.Helpers.RemoveStale(f.ctx, ""); err != nil || left() != "1 containers, 1 images" {
 		t.Errorf("RemoveStale removed the helper of its own process: %s, %v", left(), err)
 	}
 	if err := h.Close(); err != nil || left() != "0 containers, 0 images" {
@@ -57,7 +57,7 @@ func (f *fixture) testHelper(t *testing.T) {
 	eventually.True(t, "the container ends and is gone", func() bool { return left() == "0 containers, 1 images" })
 	f.Helpers = &helper.Launcher{Engine: f.Engine, Networks: f.Manager}
 	f.keeper.Launcher = f.Helpers
-	if err := f.Helpers.RemoveStale(f.ctx); err != nil || left() != "0 containers, 0 images" {
+	if err := f.Helpers.RemoveStale(f.ctx, helper.DoctorPrefix); err != nil || left() != "0 containers, 0 images" {
 		t.Errorf("left by another process: %s, %v", left(), err)
 	}
 

@@ -74,7 +74,7 @@ func (r *Runtime) replaceHelpers(ctx context.Context) error {
 		}
 	}
 	r.keeper.Flush()
-	return r.Helpers.RemoveStale(ctx)
+	return r.Helpers.RemoveStale(ctx, "")
 }
 
 // lostFile reports whether a mount is a secret or a config that a reboot has removed.

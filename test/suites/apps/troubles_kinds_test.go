@@ -73,14 +73,14 @@ var troubles = []trouble{
 		return s.breakLink(nodes, tunnelledTCP+"@ih,464,16 set 0x1234 meta length 0", "has a wrong checksum")
 	}},
 	{"rule: DOCKER-USER misses the tasks of", func(s *shop) (string, func()) {
-		s.must(s.lab.Exec("node3", exec.Command("sh", "-ec",
+		s.must(s.lab.Exec("node3", exec.Command("sh", "-c", // the chain may exist
 			"iptables -w -N DOCKER-USER; iptables -w -A DOCKER-USER -i br-+ -d 169.254.169.254 -j DROP; iptables -w -I FORWARD -j DOCKER-USER")))
 		s.awaitOnlyProblem("machine_fault", "169.254.169.254")
 		return "node3", func() {
 			s.do("policy restrict 169.254.169.254/32")
 			s.awaitCalm()
 			s.must(s.lab.Exec("node3", exec.Command("sh", "-ec",
-				"iptables -w -D FORWARD -j DOCKER-USER; iptables -w -F DOCKER-USER; iptables -w -X DOCKER-USER")))
+				"iptables -w -D FORWARD -j DOCKER-USER; iptables -w -F DOCKER-USER")))
 			s.do("policy restrict --rm 169.254.169.254/32")
 		}
 	}},

@@ -84,7 +84,7 @@ func testOtherLinkFaults(t *testing.T, c *cluster) {
 
 	c.must("meshctl", "lab", "load", "--name", c.name, need.Path("build/sample.tar"))
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "--opt", "encrypted", "sealed")
-	c.mustDocker("node1", "service", "create", "--no-resolve-image", "--name", "app", "--mode", "global", "--network", "sealed", "meshd/sample")
+	c.mustDocker("node1", "service", "create", "--no-resolve-image", "--name", "app", "--mode=global", "--network=sealed", "meshd/sample")
 	c.awaitPeer(true, report.LinkOK, 1500)
 	c.inHub("udp dport 51820-51821 drop")
 	c.awaitProblem("link_broken", "no packet arrives through WireGuard")

@@ -226,8 +226,8 @@ func (l *Launcher) isForeignHelper(labels map[string]string, names []string) boo
 	return !own && IsName(name) && (slices.Contains(names, "/"+name) || slices.Contains(names, name+":latest"))
 }
 
-// RemoveStale removes the helpers of earlier processes.
-func (l *Launcher) RemoveStale(ctx context.Context) error {
+// RemoveStale removes the helpers of earlier processes whose names begin with prefix.
+func (l *Launcher) RemoveStale(ctx context.Context, prefix string) error {
 	labelled := client.Filters{}.Add("label", Label)
 	containers, err := l.Engine.API().ContainerList(ctx, client.ContainerListOptions{All: true, Filters: maps.Clone(labelled)})
 	if err != nil {
@@ -235,7 +235,7 @@ func (l *Launcher) RemoveStale(ctx context.Context) error {
 	}
 	var errs []error
 	for _, c := range containers.Items {
-		if l.isForeignHelper(c.Labels, c.Names) {
+		if strings.HasPrefix(c.Labels[Label], prefix) && l.isForeignHelper(c.Labels, c.Names) {
 			errs = append(errs, l.removeHelper(ctx, c.ID))
 		}
 	}
@@ -244,7 +244,7 @@ func (l *Launcher) RemoveStale(ctx context.Context) error {
 		return errors.Join(append(errs, engine.Classify(err))...)
 	}
 	for _, i := range images.Items {
-		if l.isForeignHelper(i.Labels, i.RepoTags) {
+		if strings.HasPrefix(i.Labels[Label], prefix) && l.isForeignHelper(i.Labels, i.RepoTags) {
 			errs = append(errs, l.removeImage(ctx, i.ID))
 		}
 	}
