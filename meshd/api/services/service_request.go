@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
+	"github.com/meshd/meshd/orchestrator/absence"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
@@ -56,6 +57,7 @@ func warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out 
 			if !c.Store().IsDraft() { // a draft is judged as a whole
 				out = append(out, renames.Warnings(v, stored, stored.PreviousSpec, stored.UpdatedAt)...)
 			}
+			out = append(out, absence.Warnings(v, stored)...)
 			out = append(out, order.Warnings(v, stored)...)
 			out = append(out, schedule.Warnings(v, stored)...)
 			out = append(out, volumes.Warnings(v, stored, services.Tasks(s.Mode, 0))...)

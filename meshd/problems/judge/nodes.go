@@ -70,8 +70,8 @@ func judgePresence(c *Case, n *store.Node) {
 		f.Cause = name + " is down" + movedTasks(c, n)
 		f.Advice = "check that the machine runs, and `systemctl status meshd` and `meshctl doctor` there. If it is gone for good: " + remove
 		if n.LacksOnlyDaemon() {
-			f.Advice = "the machine responds, so its tasks keep their traffic until they are replaced. See `systemctl status meshd` there. " +
-				"If it is gone for good: " + remove
+			f.Advice = "the machine responds, so its tasks keep their traffic until they are replaced. Those on a network with one that " +
+				"cannot move stay. See `systemctl status meshd` there. If it is gone for good: " + remove
 		}
 		f.Advice += volumesAdvice(c, n)
 	case manager && n.ManagerStatus != nil && n.ManagerStatus.Reachability == swarm.ReachabilityUnreachable:

@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/problems/catalog"
+	"github.com/meshd/meshd/orchestrator/absence"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/leader/services"
@@ -149,6 +150,9 @@ func (sc *serviceCase) failedDependencies() (ids []string) {
 func (sc *serviceCase) failed(t *store.Task, reason, brief string) *Finding {
 	failure := failureOf(sc.View, sc.service, t)
 	says, advice := explain(failure)
+	if obstacle := absence.Obstacle(sc.View, sc.service); obstacle != "" && tasklife.Started(t) {
+		advice = obstacle + ": start meshd there. If that does not help, " + advice
+	}
 	f := &Finding{Brief: brief, Problem: store.Problem{Reason: reason, Severity: sc.severity(), Cause: brief + ": " + says, Advice: advice, Task: t.ID}}
 	if c := t.Status.ContainerStatus; c != nil {
 		f.Logs = c.ContainerID != "" && tasklife.Ended(t)

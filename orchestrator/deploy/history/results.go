@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/internal/phrase"
+	"github.com/meshd/meshd/orchestrator/absence"
 	"github.com/meshd/meshd/orchestrator/deploy/result"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -155,7 +156,7 @@ func (t *trial) look(v *store.View, d *store.Deploy) (_ store.Result, why string
 			}
 		}
 		if pending, overtaken = pending || w.Outcome == result.Undecided, overtaken || w.Overtaken; w.Brief != "" {
-			failures = append(failures, w.Name+" "+w.Brief)
+			failures = append(failures, w.Name+" "+w.Brief+obstacleOf(v, w.ID))
 		}
 	}
 	switch {
@@ -203,4 +204,14 @@ func watchesOf(v *store.View, d *store.Deploy) (all []*result.Watch) {
 		all = append(all, w)
 	}
 	return all
+}
+
+// obstacleOf returns the end of the text about a service's failure, if a node may be the cause and not the new version.
+func obstacleOf(v *store.View, serviceID string) string {
+	if s := v.Service(serviceID); s != nil {
+		if obstacle := absence.Obstacle(v, s); obstacle != "" {
+			return " (" + obstacle + ")"
+		}
+	}
+	return ""
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/absence"
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
@@ -58,6 +59,8 @@ type cycle struct {
 	versions map[uint64]*placement.Rules
 	// allowCache caches the results of allows, which are the same for all tasks of a version on a node.
 	allowCache map[allowKey]bool
+	// absences is nil until a task on a node without meshd needs it.
+	absences *absence.Survey
 }
 
 func newCycle(snap snapshot) *cycle {

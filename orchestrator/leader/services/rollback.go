@@ -5,6 +5,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/absence"
 	"github.com/meshd/meshd/orchestrator/images/registries"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -28,6 +29,9 @@ func (w statusWriter) handleFailure(failed *store.Task, action swarm.FailureActi
 	reason := "due to failure or early termination of task " + failed.ID
 	if why := tasklife.Problem(failed); why != "" {
 		reason += ": " + why
+	}
+	if obstacle := absence.Obstacle(w.view, w.service); obstacle != "" {
+		reason += "; " + obstacle
 	}
 	w.stopUpdate(reasons.Update{Task: failed.ID}, reason, action)
 }

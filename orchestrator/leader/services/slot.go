@@ -34,6 +34,8 @@ type slot struct {
 	changing bool
 	// stranded is set if the slot has a task on a node that is down, which may continue.
 	stranded bool
+	// kept is set if that task gets no successor for now.
+	kept bool
 	// inUse is set if the slot has or just had such a task. It keeps its number, on which the names of its volumes may depend.
 	inUse bool
 	// busy is 1 if a scale-down knows that its task has clients, and otherwise 0.
@@ -196,7 +198,7 @@ func (r *reconciler) reconcileSlot(s *slot, fill bool, d *decision) {
 		if r.handovers.takeTurn(s.incumbent) {
 			st.create = r.launcher.newSuccessor(s)
 		}
-	case fill && !r.restarts.finished(s):
+	case fill && !s.kept && !r.restarts.finished(s):
 		st.create = r.launcher.nextTask(s)
 	}
 	d.add(st)
@@ -220,6 +222,7 @@ func (r *reconciler) sortOut(s *slot) (changed []*store.Task) {
 		case moveTask:
 		case strandTask:
 			changed, s.stranded = append(changed, r.evictor.strand(t)), true
+			s.kept = r.evictor.servesOn(t)
 		}
 	}
 	s.wanted = kept

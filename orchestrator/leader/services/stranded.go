@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/absence"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -20,12 +21,18 @@ import (
 //	the node returns                      the successors are withdrawn, and the task continues
 //	the node is drained or removed        the stranded task is shut down
 //
+// A task that would lose its neighbours on a node without meshd gets no successor (package absence).
+//
 // A successor that inherits the addresses of its slot (label.StableIP) would take them from the stranded task before it has a node. So the
 // slot first gets a standby task without addresses, which never starts. If the scheduler finds a node for it, both are replaced.
 
 // returnTime is how long a task stays stranded after its node has returned. A node that lost power reports its dead containers meanwhile,
 // which then neither get connections nor count as failures.
 const returnTime = time.Second
+
+// keptPoll is how often a task that stays for its neighbours is checked. Every task that still serves stays that long at first, because
+// the nodes of its neighbours may be marked as down a moment later.
+const keptPoll = 3 * time.Second
 
 // mayContinue reports whether a task has started, and nothing but the loss of its node is a reason to end it.
 func (e *evictor) mayContinue(t *store.Task) bool {
@@ -51,6 +58,21 @@ func (e *evictor) isReachable(t *store.Task) bool {
 	return e.nodes[t.NodeID].LacksOnlyDaemon() && tasklife.Serves(t) && !t.Fenced
 }
 
+// servesOn reports whether a task serves on a node without meshd, and no user has asked for another version.
+func (e *evictor) servesOn(t *store.Task) bool {
+	return e.isReachable(t) && e.mayContinue(t) && (e.isCurrent(t) || e.keepsOld()) && !tasklife.IsJob(e.service.Spec.Mode)
+}
+
+func (e *evictor) staysForNeighbours(t *store.Task) bool {
+	if !e.servesOn(t) {
+		return false
+	}
+	if e.absences == nil {
+		e.absences = new(absence.Take(e.view))
+	}
+	return e.absences.Keeps(t)
+}
+
 // resolveStranded ends or continues the stranded tasks of the slots.
 func (e *evictor) resolveStranded(slots []*slot, d *decision) {
 	for _, s := range slots {
@@ -68,6 +90,14 @@ func (e *evictor) resolveStranded(slots []*slot, d *decision) {
 func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decision) []*store.Task {
 	returned := placement.Reached(e.nodes[t.NodeID])
 	switch {
+	case e.staysForNeighbours(t) || len(newer) == 0 && e.servesOn(t) && e.now.Sub(t.UpdatedAt) < keptPoll:
+		s.stranded, s.kept = true, true
+		d.wake(e.now.Add(keptPoll))
+		changed := s.withdraw(newer)
+		if tasklife.In(t, tasklife.Returning) || !t.Reachable {
+			changed = append(changed, e.strand(t))
+		}
+		return changed
 	case slices.ContainsFunc(newer, func(o *store.Task) bool {
 		return e.succeeds(o, t) && tasklife.Before(o.DesiredState, swarm.TaskStateShutdown)
 	}):

@@ -220,3 +220,44 @@ func TestPowerCutKeepsTheSlot(t *testing.T) {
 		cl.expect(1, "in slot 3", func(t *store.Task) bool { return running(t) && t.Slot == 3 })
 	})
 }
+
+// besideContainer puts the task of the service on a network with a container of its node, which cannot move, and stops meshd there.
+func (cl *testCluster) besideContainer() (old *store.Task) {
+	cl.nodes(2)
+	cl.createService(replicas(1), func(s *swarm.ServiceSpec) { s.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: "net"}} })
+	cl.advance(time.Second)
+	old = new(*cl.tasks(running)[0])
+	old.NetworksAttachments = []swarm.NetworkAttachment{{Network: swarm.Network{ID: "net"}}}
+	container := &store.Task{Task: old.Task}
+	container.ID, container.ServiceID, container.Spec.NetworkAttachmentSpec = "db", "", &swarm.NetworkAttachmentSpec{}
+	cl.do(func(tx *store.Tx) {
+		tx.Create(&store.Network{Network: swarm.Network{ID: "net"}})
+		tx.Create(container)
+		tx.Update(old)
+	})
+	cl.node(old.NodeID, func(n *store.Node) { n.Status.State, n.Responds = swarm.NodeStateDown, true })
+	cl.advance(time.Hour)
+	cl.expect(1, "in all", func(*store.Task) bool { return true })
+	cl.expect(1, "that keeps its traffic", tasklife.KeepsTraffic)
+	return old
+}
+
+func TestTaskStaysForItsNeighbour(t *testing.T) {
+	for name, change := range map[string]func(cl *testCluster, node string){
+		"the machine is off":    func(cl *testCluster, node string) { cl.node(node, func(n *store.Node) { n.Responds = false }) },
+		"the node is drained":   func(cl *testCluster, node string) { cl.node(node, drain) },
+		"the neighbour is gone": func(cl *testCluster, _ string) { cl.do(func(tx *store.Tx) { tx.Remove(tx.Task("db")) }) },
+		"a user deploys":        func(cl *testCluster, _ string) { cl.update(forceUpdate) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			runCluster(t, func(cl *testCluster) {
+				defer cl.startScheduler()()
+				old := cl.besideContainer()
+				change(cl, old.NodeID)
+				cl.advance(2 * keptPoll)
+				cl.expect(1, "on the other node", func(t *store.Task) bool { return running(t) && t.NodeID != old.NodeID })
+				cl.expect(0, "stranded", stranded)
+			})
+		})
+	}
+}

@@ -23,8 +23,14 @@ var (
 	longestFlag  = flag.Duration("apps.longest-absence", time.Duration(long.Size(35, 600))*time.Second, "the first absence; most are short")
 )
 
-// absenceLabs share the seeds, which mostly wait.
-const absenceLabs = 3
+const (
+	// absenceLabs share the seeds, which mostly wait.
+	absenceLabs = 3
+	// managersPatience is the time after which they replace the tasks of a node without meshd.
+	managersPatience = 23 * time.Second
+	// generatedPort is the published port of the generated application.
+	generatedPort = "8110"
+)
 
 // TestAbsence ends meshd on some nodes, while clients use every way into an application. No call may fail.
 func TestAbsence(t *testing.T) {
@@ -36,7 +42,7 @@ func TestAbsence(t *testing.T) {
 			t.Parallel()
 			s := &shop{drill: &drill{t: t}, calls: map[string][]call{}}
 			s.start(lab.Options{Name: fmt.Sprint("absence", first), Managers: []int{1, 3, 1}[first]}, "sample.tar")
-			ways := s.installInPlace()
+			ways := append(s.installInPlace(), s.callGenerated()...)
 			for i := first; i < *absencesFlag; i += labs {
 				s.rng = rand.New(rand.NewPCG(seed, uint64(i)))
 				s.beAbsent(i, ways)
@@ -82,6 +88,53 @@ func (s *shop) installInPlace() []string {
 	return ways
 }
 
+// callGenerated starts a client of the generated application for each node, and returns their names.
+func (s *shop) callGenerated() (ways []string) {
+	for _, node := range nodes {
+		port := s.nodes[node].Address + ":" + generatedPort
+		words := []string{root + "/bin/sample", "probe", "-stdin", "-every", "500ms", "-timeout", "20s", "http://" + port + "/"}
+		s.startClient(port, words, func(cmd *exec.Cmd) error { return s.lab.Exec(lab.Client, cmd) })
+		ways = append(ways, port)
+	}
+	return ways
+}
+
+// installGenerated replaces the generated application, on the workers. It is a chain of services that may be free to move. Each calls the
+// next for every request, and the last one usually has a volume.
+func (s *shop) installGenerated(ways []string) {
+	old := strings.Fields(s.meshctl("service", "ls", "-q", "--filter", "name=tier"))
+	if len(old) > 0 {
+		s.do("service rm " + strings.Join(old, " "))
+	}
+	s.do("node update --availability pause node1")
+	app, called := fmt.Sprint("tier", s.rng.Uint32()), ""
+	network := app
+	s.do("network create --driver overlay " + network)
+	for tier := 1 + s.rng.IntN(2); tier >= 0; tier-- {
+		name, options := fmt.Sprint(app, "-", tier), "--network "+network
+		if called == "" && s.rng.IntN(4) > 0 {
+			options += " --mount src=" + name + ",dst=/data"
+		} else {
+			options += fmt.Sprint(" --replicas ", 1+s.rng.IntN(2))
+		}
+		if called != "" {
+			options += " -e SAMPLE_NEEDS=http://" + called + ":8080/"
+		}
+		if tier == 0 {
+			options += " -p " + generatedPort + ":8080"
+		} else if called != "" && s.rng.IntN(2) == 0 { // the next tier shares no network with the last one
+			network = name
+			s.do("network create --driver overlay " + network)
+			options += " --network " + network
+		}
+		s.logf("generated: %s %s", name, options)
+		s.do("service create -q --no-resolve-image --update-monitor 1s --name " + name + " " + options + " meshd/sample")
+		called = name
+	}
+	s.do("node update --availability active node1")
+	s.require("all clients are served", func(context.Context) error { return s.failuresIn(2*time.Second, ways, func() {}) })
+}
+
 // failuresIn returns an error if a call fails during a step or for some time after it, or if a client makes none.
 func (s *shop) failuresIn(after time.Duration, ways []string, step func()) error {
 	s.mu.Lock()
@@ -110,7 +163,7 @@ func (s *shop) failuresIn(after time.Duration, ways []string, step func()) error
 // beAbsent makes one step. The first ends meshd on both workers for longer than the managers wait, and the second on all nodes.
 func (s *shop) beAbsent(step int, ways []string) {
 	ctx, set := s.t.Context(), 1+s.rng.IntN(7)
-	lasts := pick(s.rng, []time.Duration{0, time.Second, 4 * time.Second, 12 * time.Second, 28 * time.Second})
+	lasts := pick(s.rng, []time.Duration{0, time.Second, 12 * time.Second, 28 * time.Second, 40 * time.Second})
 	switch step {
 	case 0:
 		set, lasts = 0b110, *longestFlag
@@ -122,6 +175,9 @@ func (s *shop) beAbsent(step int, ways []string) {
 		if set&(1<<i) != 0 {
 			signals[node] = pick(s.rng, []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM})
 		}
+	}
+	if step < absenceLabs || lasts > managersPatience {
+		s.installGenerated(ways)
 	}
 	s.logf("step %d: %v for %v", step, signals, lasts)
 	err := s.failuresIn(4*time.Second, ways, func() {

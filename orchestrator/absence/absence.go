@@ -1,0 +1,158 @@
+// Package absence decides which tasks stay on nodes whose machines run without meshd.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// Such a node does not learn of new tasks, and drops their packets. So a task that moves away from it loses the tasks that remain. If one
+// of them cannot move, such as a database with its volume, those that share a network with it stay as well, and so do their neighbours.
+package absence
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// Survey is the result for all nodes without meshd.
+type Survey struct {
+	// kept has the IDs of the tasks that could move, but have to stay.
+	kept map[string]bool
+	// anchors has, for each network with tasks that stay, the task that cannot move.
+	anchors map[string]*store.Task
+}
+
+// Take surveys the nodes that lack only their daemon.
+func Take(v *store.View) Survey {
+	s := Survey{kept: map[string]bool{}, anchors: map[string]*store.Task{}}
+	var movable []*store.Task
+	for _, t := range servingTasks(v) {
+		if cannotMove(v, t) {
+			s.pin(networksOf(v, t), t)
+		} else {
+			movable = append(movable, t)
+		}
+	}
+	for grown := true; grown; {
+		grown = false
+		for _, t := range movable {
+			networks := networksOf(v, t)
+			if anchor := s.anchorOn(networks); anchor != nil && !s.kept[t.ID] {
+				s.kept[t.ID], grown = true, true
+				s.pin(networks, anchor)
+			}
+		}
+	}
+	return s
+}
+
+// Keeps reports whether a task gets no successor, because that would not reach a task that cannot move.
+func (s Survey) Keeps(t *store.Task) bool { return s.kept[t.ID] }
+
+func (s Survey) pin(networks []string, anchor *store.Task) {
+	for _, id := range networks {
+		if s.anchors[id] == nil {
+			s.anchors[id] = anchor
+		}
+	}
+}
+
+// anchorOn returns the task because of which the tasks on one of the networks stay, or nil.
+func (s Survey) anchorOn(networks []string) *store.Task {
+	for _, id := range networks {
+		if anchor := s.anchors[id]; anchor != nil {
+			return anchor
+		}
+	}
+	return nil
+}
+
+// servingTasks returns the tasks that serve on nodes without meshd. A job ends by itself, and a fenced task with its lease.
+func servingTasks(v *store.View) (tasks []*store.Task) {
+	for _, n := range v.Nodes() {
+		if !n.LacksOnlyDaemon() || n.Spec.Availability == swarm.NodeAvailabilityDrain {
+			continue
+		}
+		for _, t := range v.TasksOnNode(n.ID) {
+			if tasklife.Serves(t) && t.DesiredState == swarm.TaskStateRunning && !t.Fenced && !t.Hook() {
+				tasks = append(tasks, t)
+			}
+		}
+	}
+	return tasks
+}
+
+// networksOf returns the IDs of the networks on which a task can talk to tasks of other nodes.
+func networksOf(v *store.View, t *store.Task) (ids []string) {
+	for _, a := range t.NetworksAttachments {
+		if n := v.Network(a.Network.ID); n != nil && !n.Spec.Ingress && !n.NodeLocal() {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+func cannotMove(v *store.View, t *store.Task) bool {
+	s, spec := v.Service(t.ServiceID), v.Spec(t.ServiceID, t.SpecVersion)
+	if s == nil || spec == nil {
+		return t.Attached()
+	}
+	policy := spec.Template.RestartPolicy
+	if s.Spec.Mode.Global != nil || s.Primary.Task == t.ID || policy != nil && policy.Condition == swarm.RestartPolicyConditionNone {
+		return true
+	}
+	return volumes.HasData(v, t) || !isAllowedElsewhere(v, &spec.Template) || hasUnplacedSuccessor(v, t)
+}
+
+func isAllowedElsewhere(v *store.View, template *swarm.TaskSpec) bool {
+	rules, err := placement.RulesOf(template)
+	return err == nil && slices.ContainsFunc(v.Nodes(), func(n *store.Node) bool { return placement.Open(n) && rules.Allow(n) })
+}
+
+// hasUnplacedSuccessor reports whether the scheduler has found no other node, as for lack of memory.
+func hasUnplacedSuccessor(v *store.View, t *store.Task) bool {
+	for other := range v.EachTaskOfService(t.ServiceID) {
+		if other.Slot == t.Slot && tasklife.Wanted(other) && other.Status.State == swarm.TaskStatePending && other.Status.Err != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// Obstacle says which tasks the new tasks of a service cannot reach, or returns "".
+func Obstacle(v *store.View, s *store.Service) string {
+	survey := Take(v)
+	for _, a := range s.Spec.TaskTemplate.Networks {
+		if anchor := survey.anchors[a.Target]; anchor != nil {
+			const text = "meshd is stopped on node %s, so new tasks of %s cannot reach the tasks there on network %s"
+			return fmt.Sprintf(text, v.Node(anchor.NodeID).Hostname(), s.Spec.Name, v.Network(a.Target).Spec.Name)
+		}
+	}
+	return ""
+}
+
+// Warnings returns the Obstacle of a service that has just been changed, if it needs new tasks.
+func Warnings(v *store.View, s *store.Service) []string {
+	obstacle := Obstacle(v, s)
+	if obstacle == "" || !needsNewTasks(v, s) {
+		return nil
+	}
+	return []string{obstacle + "; start meshd there first, or requests may fail"}
+}
+
+func needsNewTasks(v *store.View, s *store.Service) bool {
+	var serving uint64
+	for t := range v.EachTaskOfService(s.ID) {
+		if tasklife.Serves(t) && t.DesiredState == swarm.TaskStateRunning && t.SpecVersion == s.SpecVersion {
+			serving++
+		}
+	}
+	if r := s.Spec.Mode.Replicated; r != nil && r.Replicas != nil {
+		return serving < *r.Replicas
+	}
+	return serving == 0
+}
