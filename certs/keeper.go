@@ -26,6 +26,10 @@ type Keeper struct {
 	vault   *Vault // encrypts the private key, or nil for plain text
 	current atomic.Pointer[credentials]
 	blocked atomic.Pointer[func(nodeID string) bool]
+	// previous is what Replace or Revert has replaced last, or nil. mu guards it.
+	previous *credentials
+	// anonymous is set during Anonymously.
+	anonymous atomic.Bool
 }
 
 // credentials holds a node's key and certificates. It is immutable.
@@ -93,8 +97,37 @@ func (k *Keeper) Replace(keyPEM, certPEM, rootPEM []byte) error {
 	if err := k.writeLocked(h); err != nil {
 		return err
 	}
-	k.current.Store(h)
+	k.previous = k.current.Swap(h)
 	return nil
+}
+
+// Revert returns to the certificate before the last replacement, if only that one is valid now. This undoes a renewal under a wrong
+// clock, even if no manager can be reached because of it. It reports whether the certificate has changed.
+func (k *Keeper) Revert() (bool, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	h, old, now := k.current.Load(), k.previous, time.Now()
+	if old == nil || h.validAt(now) || !old.validAt(now) || old.id != h.id || !slices.Equal(old.rootPEM, h.rootPEM) {
+		return false, nil
+	}
+	next := *old
+	next.generation = h.generation + 1
+	if err := k.writeLocked(&next); err != nil {
+		return false, err
+	}
+	k.previous = k.current.Swap(&next)
+	return true, nil
+}
+
+func (h *credentials) validAt(t time.Time) bool {
+	return !t.Before(h.leaf.NotBefore) && !t.After(h.leaf.NotAfter)
+}
+
+// Anonymously calls ask, while new connections of this node present no certificate. That is enough to ask for a renewal.
+func (k *Keeper) Anonymously(ask func() error) error {
+	k.anonymous.Store(true)
+	defer k.anonymous.Store(false)
+	return ask()
 }
 
 // Keep sets the vault that encrypts the private key on disk. If v is nil, the key is stored
@@ -152,6 +185,9 @@ func (k *Keeper) Request() (keyPEM, csrPEM []byte, err error) {
 // Generation returns the number of replacements. Connections of an earlier generation use
 // an older certificate.
 func (k *Keeper) Generation() uint64 { return k.current.Load().generation }
+
+// NotBefore returns when this node's certificate becomes valid.
+func (k *Keeper) NotBefore() time.Time { return k.current.Load().leaf.NotBefore }
 
 // NotAfter returns when this node's certificate expires.
 func (k *Keeper) NotAfter() time.Time { return k.current.Load().leaf.NotAfter }

@@ -40,7 +40,7 @@ func (k *Keeper) ClientTLS(protos ...string) *tls.Config {
 		InsecureSkipVerify: true, // VerifyConnection verifies the certificate, except for the name
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			h := k.current.Load()
-			if time.Now().After(h.leaf.NotAfter) {
+			if time.Now().After(h.leaf.NotAfter) || k.anonymous.Load() {
 				return &tls.Certificate{}, nil // connect without a certificate, which is enough to ask for a renewal
 			}
 			return &h.cert, nil

@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/leader/autoscale"
 	"github.com/meshd/meshd/orchestrator/leader/reaper"
+	"github.com/meshd/meshd/orchestrator/leader/rewind"
 	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -60,6 +61,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "problems", Run: problems.NewLoop(m.store, term, append(judge.All(), policies.Judges(m)...), m.log).Run},
 		{Name: "reconnect", Run: m.reconnectNodes},
 		{Name: "messages", Run: func(ctx context.Context) error { return m.notifier.Lead(ctx, term) }},
+		{Name: "rewind", Run: rewind.New(m.store, term, m.log).Run},
 		{Name: "levels", Run: admission.NewLevels(m.store, m.Node, m.log).Run},
 		{Name: "roles", Run: admission.NewRoles(m.store, m.Node, m.log).Run},
 	}

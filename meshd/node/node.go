@@ -159,6 +159,8 @@ type Node struct {
 	trust chan protocol.Trust
 	// provisional is set while the certificate is one of Manager.RenewAlone.
 	provisional atomic.Bool
+	// confirmedFrom is the start of the last new certificate that was not valid yet by this node's clock. Only renew uses it.
+	confirmedFrom time.Time
 	// listed is set if the last view has this node at its data address.
 	listed atomic.Bool
 

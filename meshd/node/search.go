@@ -38,7 +38,7 @@ const (
 // Reconnect lets a node find its cluster at the addresses of other nodes, and gives a manager a certificate if its own has expired. It
 // returns nil when the node is connected. After an error, the node keeps trying.
 func (n *Node) Reconnect(ctx context.Context, nodes []netip.AddrPort) error {
-	if n.Manager != nil && time.Now().After(n.Keeper.NotAfter()) {
+	if n.Manager != nil && (time.Now().After(n.Keeper.NotAfter()) || time.Now().Before(n.Keeper.NotBefore())) {
 		n.provisional.Store(true)
 		if err := n.Manager.RenewAlone(ctx); err != nil {
 			return fmt.Errorf("renew this manager's expired certificate: %w", err)

@@ -5,7 +5,8 @@
 // A term begins when this node is elected and its state is complete (the barrier), and ends
 // when it loses leadership. All components of a term start and stop together. If one fails, the
 // others are stopped too, and a new term begins after a pause. The components depend only on
-// stored state. When Term returns, all of its goroutines have ended.
+// stored state, so a step of the wall clock also begins a new term.
+// When Term returns, all of its goroutines have ended.
 //
 //	GOROUTINE          OWNS                     ENDS
 //	Run                the current term         when its ctx is done
@@ -22,6 +23,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/internal/clock"
 	"github.com/meshd/meshd/internal/tick"
 )
 
@@ -125,6 +127,10 @@ func startTerms(ctx context.Context, cfg Config) (stop func()) {
 			if ctx.Err() != nil {
 				return
 			}
+			if errors.Is(err, errClockStep) {
+				cfg.Log.Warn("clock has jumped, restarting the leader's components", "error", err)
+				continue
+			}
 			cfg.Log.Error("leader components failed, will restart", "error", err, "in", restartPause)
 			tick.Sleep(ctx, restartPause)
 		}
@@ -141,5 +147,18 @@ func runTerm(ctx context.Context, cfg Config) error {
 			return fmt.Errorf("wait for complete state: %w", err)
 		}
 	}
-	return Term(ctx, cfg.Components())
+	return Term(ctx, append(cfg.Components(), Component{Name: "clock", Run: awaitClockStep}))
+}
+
+var errClockStep = errors.New("the wall clock has jumped")
+
+// awaitClockStep ends the term after a step of the wall clock. The components have set their timers by the old time.
+func awaitClockStep(ctx context.Context) error {
+	watch := clock.NewWatch()
+	for tick.Wait(ctx, clock.Tolerance) {
+		if step := watch.Step(); step != 0 {
+			return fmt.Errorf("%w by %v", errClockStep, step.Round(time.Second))
+		}
+	}
+	return nil
 }

@@ -22,6 +22,8 @@ import (
 type Task struct {
 	swarm.Task
 	SpecVersion uint64
+	// Follows is later than the Order of the slot's earlier tasks. It is only set if CreatedAt is not, after a step of the clock.
+	Follows time.Time `json:",omitzero"`
 	// Reason belongs to Status. Read it with Why.
 	Reason reasons.Stored[reasons.Task] `json:",omitzero"`
 	// Wanted are the addresses that an attachment requests.
@@ -68,6 +70,22 @@ type Task struct {
 	// once it was granted; see tasklife.Leased.
 	Fenced bool   `json:",omitempty"`
 	Lease  string `json:",omitempty"`
+}
+
+// Order returns what the tasks of a slot are sorted by. It may lie in the future, so no delay must count from it.
+func (o *Task) Order() time.Time {
+	if o.Follows.After(o.CreatedAt) {
+		return o.Follows
+	}
+	return o.CreatedAt
+}
+
+// Began returns when the task was created. If the clock was ahead then, the time of its last change stands in.
+func (o *Task) Began() time.Time {
+	if o.UpdatedAt.Before(o.CreatedAt) && !o.UpdatedAt.IsZero() {
+		return o.UpdatedAt
+	}
+	return o.CreatedAt
 }
 
 // Why returns the reasons for the status of the task.

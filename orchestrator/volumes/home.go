@@ -260,7 +260,7 @@ func (l Locator) previousNode(t *store.Task) string {
 		last = map[int]*store.Task{}
 		for o := range l.view.EachTaskOfService(t.ServiceID) {
 			ran := o.Status.ContainerStatus != nil && o.Status.State != swarm.TaskStateRejected && tasklife.Before(swarm.TaskStateReady, o.Status.State)
-			if ran && !tasklife.In(o, tasklife.AheadOfData) && (last[o.Slot] == nil || o.CreatedAt.After(last[o.Slot].CreatedAt)) {
+			if ran && !tasklife.In(o, tasklife.AheadOfData) && (last[o.Slot] == nil || o.Order().After(last[o.Slot].Order())) {
 				last[o.Slot] = o
 			}
 		}

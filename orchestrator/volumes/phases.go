@@ -185,7 +185,7 @@ func awaited(v *store.View, op *store.VolumeOp, s *store.Service, t *store.Task)
 		other := global(s) && o.NodeID != t.NodeID || !single(s.Active().Mode) && o.Slot != t.Slot
 		return other || o.Hook() || o.DesiredState == swarm.TaskStateRemove
 	})
-	slices.SortFunc(tasks, func(a, b *store.Task) int { return a.CreatedAt.Compare(b.CreatedAt) })
+	slices.SortFunc(tasks, func(a, b *store.Task) int { return a.Order().Compare(b.Order()) })
 	for _, o := range tasks {
 		withData := o.NodeID == cmp.Or(op.To, op.From) || !overlap(Written(v, o), op.Volumes)
 		switch {

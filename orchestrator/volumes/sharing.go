@@ -159,7 +159,7 @@ func nodesOf(v *store.View, s *store.Service, names []string) (ids []string) {
 	tasks := slices.DeleteFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
 		return !tasklife.Wanted(t) || !tasklife.Placed(t) || tasklife.Ended(t) || !overlap(Mounted(v, t), names)
 	})
-	slices.SortFunc(tasks, func(a, b *store.Task) int { return b.CreatedAt.Compare(a.CreatedAt) })
+	slices.SortFunc(tasks, func(a, b *store.Task) int { return b.Order().Compare(a.Order()) })
 	for _, t := range tasks {
 		ids = append(ids, t.NodeID)
 	}

@@ -16,6 +16,8 @@ type Client struct {
 	wg *wgctrl.Client
 	// published are the endpoints that Put last configured, by device.
 	published map[string]map[Key]netip.AddrPort
+	// handshakes are the last ones that Put has seen, by device.
+	handshakes map[string]map[Key]handshake
 }
 
 // Door is the former name of Client.
@@ -32,7 +34,7 @@ func Open() (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wireguard: %w", err)
 	}
-	return &Client{wg: c, published: map[string]map[Key]netip.AddrPort{}}, nil
+	return &Client{wg: c, published: map[string]map[Key]netip.AddrPort{}, handshakes: map[string]map[Key]handshake{}}, nil
 }
 
 // Close closes the client. The devices stay.
@@ -42,6 +44,9 @@ func (c *Client) Close() error { return c.wg.Close() }
 func (c *Client) Put(want Device) (map[Key]Status, error) {
 	have, err := c.read(want.Name)
 	if err != nil {
+		return nil, err
+	}
+	if err := c.removeStalled(want, have); err != nil {
 		return nil, err
 	}
 	if diff := change(want, have, c.published[want.Name], time.Now()); diff != nil {

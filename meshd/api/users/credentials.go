@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/internal/clock"
 	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/access"
@@ -66,7 +67,7 @@ func list(w http.ResponseWriter, _ *http.Request, c member.Control) error {
 			all = append(all, describeTrust(t))
 		}
 		for _, o := range v.Credentials() {
-			if !obsolete(v, o) && !o.Removed {
+			if !obsolete(v, o, time.Now().After) && !o.Removed {
 				all = append(all, credential.Describe(o))
 			}
 		}
@@ -182,24 +183,33 @@ func Settle(ctx context.Context, n member.Node, c member.Control) (silent []stri
 }
 
 // obsolete reports whether a credential can be forgotten. A lasting one stays for a day, so that the list of problems tells of its end.
-func obsolete(v *store.View, c *store.Credential) bool {
-	return c.Dashboard == "" && !v.InForce(c, time.Now()) && (!c.Lasting() || time.Since(c.Expires) > 24*time.Hour)
+func obsolete(v *store.View, c *store.Credential, passed func(time.Time) bool) bool {
+	switch {
+	case c.Dashboard != "" || v.InForce(c, time.Now()):
+		return false
+	case c.Lasting():
+		return passed(c.Expires.Add(24 * time.Hour))
+	default:
+		return passed(c.Expires) || !v.InForce(c, time.Time{}) // what it came from is gone
+	}
 }
 
 // renewable is how long an expired device stays, so that its user can renew it.
 const renewable = 30 * 24 * time.Hour
 
 // sweep handles the credentials, devices and logins that expire.
-func sweep(tx *store.Tx) error {
+func sweep(tx *store.Tx, watch *clock.Watch) error {
 	devices.PassExpiring(tx)
-	tx.RemoveDevices(func(d *store.Device) bool { return time.Since(d.Expires) > renewable && tx.Len() < control.MaxBatch })
+	tx.RemoveDevices(func(d *store.Device) bool {
+		return watch.Passed(d.Expires.Add(renewable)) && tx.Len() < control.MaxBatch
+	})
 	for _, c := range tx.Credentials() {
-		if obsolete(tx.View, c) && tx.Len() < control.MaxBatch {
+		if obsolete(tx.View, c, watch.Passed) && tx.Len() < control.MaxBatch {
 			tx.Remove(c)
 		}
 	}
 	for _, l := range tx.Logins() {
-		if time.Now().After(l.Expires) && tx.Len() < control.MaxBatch {
+		if watch.Passed(l.Expires) && tx.Len() < control.MaxBatch {
 			tx.Remove(l)
 		}
 	}

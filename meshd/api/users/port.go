@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/internal/clock"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -52,6 +53,7 @@ type manager struct {
 	member.Control
 	id       string
 	caughtUp sync.Once
+	watch    *clock.Watch
 	cert     atomic.Pointer[serverCert]
 }
 
@@ -62,7 +64,7 @@ type serverCert struct {
 
 // Attach makes this the port of a manager until detach is called. That does not wait for requests, which may be waiting for the node.
 func (p *Port) Attach(c member.Control, nodeID string) (detach func()) {
-	p.manager.Store(&manager{Control: c, id: nodeID})
+	p.manager.Store(&manager{Control: c, id: nodeID, watch: clock.NewWatch()})
 	return func() { p.manager.Store(nil); _ = p.apply() } // the firewall retries by itself
 }
 
@@ -78,7 +80,7 @@ func (p *Port) Look(ctx context.Context) error {
 	// The next look makes up for failures of these two steps.
 	m.caughtUp.Do(func() { _ = m.Barrier(ctx) })
 	if leader, _ := m.Leader(); leader == m.id {
-		_ = store.Transact(ctx, m.Store(), m, sweep)
+		_ = store.Transact(ctx, m.Store(), m, func(tx *store.Tx) error { return sweep(tx, m.watch) })
 	}
 	return p.apply()
 }
@@ -186,7 +188,8 @@ func (m *manager) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, err
 	hosts = slices.DeleteFunc(append(hosts, local, "localhost", "127.0.0.1", "::1"), invalidHost)
 	slices.Sort(hosts)
 	hosts = slices.Compact(hosts)
-	if c := m.cert.Load(); c != nil && slices.Equal(c.hosts, hosts) && time.Until(c.Leaf.NotAfter) > serverLife/2 {
+	c := m.cert.Load()
+	if c != nil && slices.Equal(c.hosts, hosts) && time.Until(c.Leaf.NotAfter) > serverLife/2 && time.Now().After(c.Leaf.NotBefore) {
 		return &c.Certificate, nil
 	}
 	ca, err := certs.ParseCA(api.Cert, api.Key)

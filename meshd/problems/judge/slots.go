@@ -99,7 +99,7 @@ func (sc *serviceCase) add(s *slot, t *store.Task) {
 
 func (sc *serviceCase) count(s *slot, global bool) {
 	s.crashes = slices.DeleteFunc(s.crashes, func(t *store.Task) bool { return endedEarly(t) && newerTask(s.lasted, t) != t })
-	slices.SortFunc(s.crashes, func(a, b *store.Task) int { return b.CreatedAt.Compare(a.CreatedAt) })
+	slices.SortFunc(s.crashes, func(a, b *store.Task) int { return b.Order().Compare(a.Order()) })
 	switch {
 	case s.serving:
 		sc.running++
@@ -143,7 +143,7 @@ func (sc *serviceCase) crashed(t *store.Task) bool {
 func endedEarly(t *store.Task) bool { return t.UpdatedAt.Sub(t.CreatedAt) < shortRun }
 
 func newerTask(a, b *store.Task) *store.Task {
-	if a == nil || cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(b.ID, a.ID)) > 0 {
+	if a == nil || cmp.Or(b.Order().Compare(a.Order()), cmp.Compare(b.ID, a.ID)) > 0 {
 		return b
 	}
 	return a

@@ -87,11 +87,11 @@ func (sc *serviceCase) unplaced(s *slot) *Finding {
 	if s.last != nil && !tasklife.Ended(s.last) && placement.Reached(sc.Node(s.last.NodeID)) { // it may need what that task has
 		limit += graceOf(sc.View, s.last) + maxStopping
 	}
-	if !sc.Passed(t.CreatedAt.Add(limit)) {
+	if !sc.Passed(t.Began().Add(limit)) {
 		return nil
 	}
 	f := sc.failed(t, catalog.Unschedulable, sc.shortfall())
-	f.Since = t.CreatedAt
+	f.Since = t.Began()
 	switch {
 	case t.Why().Has(reasons.VolumeAway):
 		f.Check, f.Reason, f.Brief, f.CausedBy = "volumes", catalog.WaitsForVolume, " waits for its volume", []string{sc.wrongData()}
@@ -133,7 +133,7 @@ func (sc *serviceCase) stuckOnNode(s *slot) *Finding {
 	causes := []string{NodeDown(n.ID), EngineSilent(n.ID), sc.wrongData()}
 	switch {
 	case t.Why().Has(reasons.Pulling):
-		reason, since, limit, advice = "it is still pulling its image", t.CreatedAt, maxPulling, "wait, or check the node's connection to the registry"
+		reason, since, limit, advice = "it is still pulling its image", t.Began(), maxPulling, "wait, or check the node's connection to the registry"
 	case t.Why().Has(reasons.AwaitsStop | reasons.AwaitsLease):
 		if limit = maxStopping; sc.Passed(since.Add(limit)) { // the search for the grace period is slow
 			limit += longestGrace(sc.View, t)
@@ -154,7 +154,7 @@ func (sc *serviceCase) stuckOnNode(s *slot) *Finding {
 	case reason != "":
 		if t.Why().Has(reasons.PullRetried) {
 			reason, advice = explain(failureOf(sc.View, sc.service, t))
-			since = t.CreatedAt
+			since = t.Began()
 		}
 	case tasklife.In(t, tasklife.AheadOfData), t.Status.State == swarm.TaskStateReady && t.DesiredState == swarm.TaskStateReady:
 		return nil // the leader holds it back, as for a restart delay

@@ -52,7 +52,7 @@ func Unfinished(v *store.View, d *store.Deploy) bool {
 		kept, changed := digestOf(s.Spec) == digest, slices.Contains(d.Changed, name)
 		held := s.Hold != nil && s.UpdateStatus != nil && s.UpdateStatus.CompletedAt == nil
 		crashed := d.Result == store.Pending && slices.ContainsFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
-			return t.SpecVersion == s.SpecVersion && tasklife.Failed(t) && !t.CreatedAt.Before(d.CreatedAt)
+			return t.SpecVersion == s.SpecVersion && tasklife.Failed(t) && !t.Began().Before(d.CreatedAt)
 		})
 		if kept && (held || changed && (services.Paused(s) || crashed)) || !kept && changed && s.Why().RolledBack {
 			return true

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/internal/clock"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/placement"
@@ -48,6 +49,7 @@ type outcome struct {
 type copier struct {
 	cfg       Config
 	proposer  store.Proposer
+	watch     *clock.Watch
 	last, due time.Time // of rounds; due is zero if there are no images
 	calls     sync.WaitGroup
 
@@ -58,7 +60,10 @@ type copier struct {
 }
 
 func newCopier(cfg Config, p store.Proposer) *copier {
-	return &copier{cfg: cfg, proposer: p, running: map[replica]bool{}, outcomes: map[replica]outcome{}, failed: map[string]time.Time{}}
+	return &copier{
+		cfg: cfg, proposer: p, watch: clock.NewWatch(),
+		running: map[replica]bool{}, outcomes: map[replica]outcome{}, failed: map[string]time.Time{},
+	}
 }
 
 // asks reports whether a node is being asked to keep an image.
@@ -87,7 +92,7 @@ func (c *copier) Round(ctx context.Context) (time.Time, error) {
 	if c.due.IsZero() || now.Before(c.due) {
 		return c.due, nil
 	}
-	if err := store.TransactOnce(ctx, c.cfg.Store, c.proposer, tidy); err != nil {
+	if err := store.TransactOnce(ctx, c.cfg.Store, c.proposer, c.tidy); err != nil {
 		return time.Time{}, err
 	}
 	c.cfg.Store.View(func(v *store.View) { c.last, c.due = now, c.startCalls(ctx, v) })
@@ -95,7 +100,7 @@ func (c *copier) Round(ctx context.Context) (time.Time, error) {
 }
 
 // tidy records which images are unused, removes them in the end, and releases surplus copies.
-func tidy(tx *store.Tx) error {
+func (c *copier) tidy(tx *store.Tx) error {
 	used := sync.OnceValue(func() map[string]bool { return usedImages(tx.View) })
 	for _, o := range tx.Images() {
 		next := *o
@@ -110,7 +115,7 @@ func tidy(tx *store.Tx) error {
 			next.Unused = time.Time{}
 		case o.Unused.IsZero():
 			next.Unused = time.Now().UTC()
-		case time.Since(o.Unused) > retention:
+		case c.watch.Passed(o.Unused.Add(retention)):
 			tx.Remove(o)
 			continue
 		}

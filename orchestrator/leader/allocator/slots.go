@@ -73,7 +73,7 @@ func (al *allocations) observeTask(t *store.Task, gone bool) error {
 	want, at := claimsOfTask(t), slotKeyOf(t)
 	h := al.slots[at]
 	newest := h.task == "" || h.task == t.ID ||
-		cmp.Or(t.CreatedAt.Compare(h.created), cmp.Compare(t.ID, h.task)) > 0
+		cmp.Or(t.Order().Compare(h.created), cmp.Compare(t.ID, h.task)) > 0
 	stable := al.stable[t.ServiceID]
 	switch {
 	case newest && ended && slotEnds:
@@ -106,7 +106,7 @@ func (al *allocations) observeTask(t *store.Task, gone bool) error {
 // takeOverSlot makes a task the holder of its slot.
 func (al *allocations) takeOverSlot(at slotKey, t *store.Task, ended bool, addrs []claim) error {
 	former := al.slots[at]
-	al.slots[at] = holder{t.ID, t.CreatedAt, ended}
+	al.slots[at] = holder{t.ID, t.Order(), ended}
 	if former.task == t.ID || !al.stable[at.service] {
 		return nil
 	}
@@ -175,7 +175,7 @@ func (al *allocations) inheritAddrs(v clusterState, t *store.Task) (lost *store.
 	}
 	given := slices.Clone(al.claims[h.task])
 	al.transfer(h.task, t.ID, given)
-	al.slots[at] = holder{task: t.ID, created: t.CreatedAt}
+	al.slots[at] = holder{task: t.ID, created: t.Order()}
 	al.undo = append(al.undo, func() {
 		al.transfer(t.ID, h.task, given)
 		al.slots[at] = h

@@ -169,7 +169,7 @@ func (r retention) expired(tasks []*store.Task, nodes func(string) *store.Node) 
 		return nil, time.Time{}
 	}
 	slices.SortFunc(tasks, func(a, b *store.Task) int {
-		return cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(b.ID, a.ID))
+		return cmp.Or(b.Order().Compare(a.Order()), cmp.Compare(b.ID, a.ID))
 	})
 	for i, t := range tasks {
 		if i == 0 || tasklife.Wanted(t) || tasklife.Leased(t) || !tasklife.Ended(t) && nodes(t.NodeID) != nil {

@@ -45,7 +45,7 @@ func (h *handovers) superfluous(s *slot, t *store.Task) bool {
 	if s.incumbent == nil || !starting(t) {
 		return false
 	}
-	if p := h.service.Primary; p.Task == s.incumbent.ID && p.Since.After(t.CreatedAt) && !s.moving && t.DesiredState == swarm.TaskStateReady {
+	if p := h.service.Primary; p.Task == s.incumbent.ID && p.Since.After(t.Began()) && !s.moving && t.DesiredState == swarm.TaskStateReady {
 		return true // it was promoted meanwhile, so its turn comes last
 	}
 	if s.moving && h.keepsOld() && t.SpecVersion == s.incumbent.SpecVersion {

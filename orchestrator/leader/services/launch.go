@@ -53,6 +53,9 @@ func (l *launcher) newTask(s *slot) *store.Task {
 	t.ID = store.NewID()
 	t.ServiceID = l.service.ID
 	t.Slot, t.NodeID = s.number, s.node
+	if last := s.newest(); last != nil && !last.Order().Before(l.now) {
+		t.Follows = last.Order().Add(time.Nanosecond)
+	}
 	t.DesiredState = l.targetState()
 	if t.Dormant = l.service.Asleep(); t.Dormant || l.runsOnce() { // see sleep.go and hook.go
 		t.DesiredState = swarm.TaskStateReady
@@ -146,20 +149,20 @@ func (l *launcher) startAt(s *slot, t *store.Task) time.Time {
 	case old == nil:
 		return at
 	case l.mayOvertake(old): // clients are waiting, and it may ignore its signal
-		return latest(at, latest(t.CreatedAt, old.UpdatedAt).Add(stopPoll))
+		return latest(at, latest(t.Began(), old.UpdatedAt).Add(stopPoll))
 	case len(volumes.Exclusive(&l.service.Spec)) > 0:
 		return latest(at, l.now.Add(stopPoll))
 	default:
-		return latest(at, latest(t.CreatedAt, old.UpdatedAt).Add(l.gracePeriod(old)).Add(stopTimeout))
+		return latest(at, latest(t.Began(), old.UpdatedAt).Add(l.gracePeriod(old)).Add(stopTimeout))
 	}
 }
 
 // delayEnd returns when the restart delay of a task has passed.
 func (l *launcher) delayEnd(s *slot, t *store.Task) time.Time {
 	if older := s.olderThan(t); len(older) > 0 {
-		return t.CreatedAt.Add(l.restarts.delay(t, older[0]))
+		return t.Began().Add(l.restarts.delay(t, older[0]))
 	}
-	return t.CreatedAt
+	return t.Began()
 }
 
 // gracePeriod returns how long a task may take to stop, or zero if its template does not say.

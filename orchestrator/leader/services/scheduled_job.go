@@ -28,11 +28,20 @@ func (j *jobRuns) awaitsFirstRun() bool {
 	return j.plan != nil && (j.service.JobStatus == nil || j.service.JobStatus.LastExecution.IsZero())
 }
 
+// maxRepeatedTime is the largest step back of the clock after which no run is repeated, as with cron. After a larger one, the schedule
+// begins anew.
+const maxRepeatedTime = 3 * time.Hour
+
 // runSchedule starts a run of a scheduled job if one is due, and reports whether it changed
 // the service. The same change starts the run and records its time. So a new leader
 // continues from stored state and starts no run twice.
 func (j *jobRuns) runSchedule(slots []*slot, d *decision) bool {
 	state := *cmp.Or(j.service.Schedule, &store.Schedule{Since: j.service.CreatedAt})
+	if state.Since.Sub(j.now) > maxRepeatedTime {
+		state.Since, d.service = j.now, new(*j.service)
+		d.service.Schedule = &state
+		return true
+	}
 	due, again := j.plan.Due(state.Since, j.now)
 	if !again.IsZero() {
 		d.wake(again)

@@ -99,7 +99,7 @@ func (c *cycle) slotsByNode(slots []*slot) map[string]*slot {
 }
 
 func newestFirst(a, b *store.Task) int {
-	return cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(b.ID, a.ID))
+	return cmp.Or(b.Order().Compare(a.Order()), cmp.Compare(b.ID, a.ID))
 }
 
 func (s *slot) nodeID() string {

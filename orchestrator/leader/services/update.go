@@ -109,7 +109,7 @@ func (u *updater) movesToNewVersion(s *slot) bool { return s.moving && !u.isCurr
 // cannot be prepared is not tried again, so that an update that tolerates failures ends, too.
 func (u *updater) retriesExhausted(s *slot) bool {
 	last, status := s.newest(), u.service.UpdateStatus
-	tried := status != nil && status.StartedAt != nil && u.isCurrent(last) && !last.CreatedAt.Before(*status.StartedAt)
+	tried := status != nil && status.StartedAt != nil && u.isCurrent(last) && !last.Began().Before(*status.StartedAt)
 	final := last.Status.State == swarm.TaskStateRejected || endedByItself(last) && !u.restarts.mayRestart(last)
 	return tried && final && !slices.Contains(s.wanted, last)
 }
@@ -148,7 +148,7 @@ func (u *updater) surveySlots(slots []*slot, status *swarm.UpdateStatus, d *deci
 // partOf reports whether a task is a new one of an update. If a client repeats an update, those of the first attempt that did not run yet count, too.
 func (u *updater) partOf(t *store.Task, r rollout) bool {
 	inherited := !r.rollback && (starting(t) || t.Status.Timestamp.After(r.started))
-	return u.isCurrent(t) && (inherited || reloadedIn(t, r) || !t.CreatedAt.Before(r.started))
+	return u.isCurrent(t) && (inherited || reloadedIn(t, r) || !t.Began().Before(r.started))
 }
 
 // updating reports whether the update of a slot with the new task t is still in progress.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/internal/clock"
 	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/logs"
@@ -62,6 +63,7 @@ type Store struct {
 	dir    string
 	engine Engine
 	log    *slog.Logger
+	watch  *clock.Watch
 	// room returns the cap for all files, and how many more bytes the disk can spare, which may be negative.
 	room     func() (limit, spare int64)
 	changed  chan struct{}
@@ -92,7 +94,7 @@ type copying struct {
 // New returns a Store. It creates dir with the first log, and keeps nothing if dir is empty.
 func New(dir string, e Engine, log *slog.Logger) *Store {
 	s := &Store{dir: dir, engine: e, log: log, changed: make(chan struct{}, 1), services: map[string]noted{}, copies: map[string]*copying{}}
-	s.room = s.diskRoom
+	s.room, s.watch = s.diskRoom, clock.NewWatch()
 	return s
 }
 

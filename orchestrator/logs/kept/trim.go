@@ -121,7 +121,7 @@ func (s *Store) trim(more int64) (next time.Time) {
 		}
 		var own []charged
 		for _, f := range files {
-			if at := f.expires(service); time.Until(at) <= 0 {
+			if at := f.expires(service); s.watch.Passed(at) {
 				err = cmp.Or(err, os.Remove(f.path))
 			} else if info, err := os.Stat(f.path); err == nil {
 				if own = append(own, charged{f, info.Size()}); next.IsZero() || at.Before(next) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/internal/clock"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -37,9 +38,10 @@ func untidy(v *store.View, op *store.VolumeOp, tidy map[string]bool) (nodes []st
 }
 
 // needsCleanUp reports whether cleanUp has something to do.
-func needsCleanUp(v *store.View, op *store.VolumeOp, tidy map[string]bool, now time.Time) bool {
+func needsCleanUp(v *store.View, op *store.VolumeOp, tidy map[string]bool, watch *clock.Watch) bool {
 	nodes, last := untidy(v, op, tidy)
-	return len(nodes) > 0 || last || slices.ContainsFunc(op.Kept, func(k store.KeptVolume) bool { return fateOf(v, op, k, now) != undecided })
+	decided := func(k store.KeptVolume) bool { return fateOf(v, op, k, watch) != undecided }
+	return len(nodes) > 0 || last || slices.ContainsFunc(op.Kept, decided)
 }
 
 // cleanUp removes what an ended operation has left on the nodes that are up, and adds these nodes to tidy.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/internal/clock"
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -24,7 +25,7 @@ const (
 )
 
 // fateOf decides about a kept volume. It is removed only while a task runs on the data that has replaced it.
-func fateOf(v *store.View, op *store.VolumeOp, k store.KeptVolume, now time.Time) fate {
+func fateOf(v *store.View, op *store.VolumeOp, k store.KeptVolume, watch *clock.Watch) fate {
 	lost := func(name string) bool {
 		c := successorOf(v, op, name)
 		return !busy(v, name) && (c == nil || c.Missing)
@@ -32,7 +33,7 @@ func fateOf(v *store.View, op *store.VolumeOp, k store.KeptVolume, now time.Time
 	if !k.Until.IsZero() && slices.ContainsFunc(op.Volumes, lost) {
 		return leftToUser
 	}
-	if k.Until.IsZero() || k.Until.After(now) {
+	if k.Until.IsZero() || !watch.Passed(k.Until) {
 		return undecided
 	}
 	old := v.Volume(k.Name, k.NodeID)
@@ -97,7 +98,7 @@ func (r *Run) expire(ctx context.Context) (err error) {
 
 func (r *Run) expireOne(ctx context.Context, k store.KeptVolume) error {
 	var f fate
-	if r.cfg.Store.View(func(v *store.View) { f = fateOf(v, r.in(v), k, time.Now()) }); f == undecided {
+	if r.cfg.Store.View(func(v *store.View) { f = fateOf(v, r.in(v), k, r.watch) }); f == undecided {
 		return nil
 	}
 	if f == removed {

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/meshd/meshd/internal/clock"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -21,6 +22,7 @@ type queue struct {
 	proposer store.Proposer
 	actions  Actions
 	holds    *semaphore.Weighted
+	watch    *clock.Watch
 	workers  sync.WaitGroup
 	results  chan result
 	// jobs has the operations that this term has worked on, by ID.
@@ -46,6 +48,7 @@ type result struct {
 // Lead runs operations until ctx ends. p must be limited to the current term.
 func (s *Server) Lead(ctx context.Context, p store.Proposer, actions Actions) error {
 	q := &queue{Server: s, proposer: p, actions: actions, holds: semaphore.NewWeighted(1), results: make(chan result), jobs: map[string]*job{}}
+	q.watch = clock.NewWatch()
 	defer q.workers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -134,7 +137,7 @@ func (q *queue) choose(v *store.View, ops []*store.VolumeOp, now time.Time) (cho
 			again = control.Earlier(again, j.retryAt)
 		case op.Ended():
 			again = control.Earlier(again, nextExpiry(op, now))
-			if needsCleanUp(v, op, j.tidy, now) {
+			if needsCleanUp(v, op, j.tidy, q.watch) {
 				ended = append(ended, op)
 			}
 		case begun || op.Cancel != "":
@@ -160,7 +163,7 @@ func (q *queue) start(ctx context.Context, op *store.VolumeOp) {
 		j = &job{tidy: map[string]bool{}, backoff: tick.Backoff{Min: 200 * time.Millisecond, Max: 5 * time.Minute}}
 		q.jobs[op.ID] = j
 	}
-	r := &Run{cfg: q.cfg, proposer: q.proposer, action: q.actions[op.Action], first: op, holds: q.holds, advanced: time.Now()}
+	r := &Run{cfg: q.cfg, proposer: q.proposer, action: q.actions[op.Action], first: op, holds: q.holds, watch: q.watch, advanced: time.Now()}
 	j.run = r
 	q.workers.Go(func() {
 		select {

@@ -10,6 +10,7 @@ import (
 	"github.com/containerd/errdefs"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/meshd/meshd/internal/clock"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -44,6 +45,7 @@ type Run struct {
 	first *store.VolumeOp
 	// holds lets one operation at a time enter its hold, so that each sees those of the others.
 	holds *semaphore.Weighted
+	watch *clock.Watch
 	// size is that of the last pass of a move, and startup the time that the tasks took on the new data. Later transactions store them.
 	size    int64
 	startup time.Duration

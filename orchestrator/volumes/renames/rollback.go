@@ -38,7 +38,7 @@ func LeftBehind(v *store.View, s *store.Service, from *swarm.TaskSpec, to *swarm
 func LeftByFailure(v *store.View, s *store.Service) []string {
 	var newest *store.Task
 	for t := range v.EachTaskOfService(s.ID) {
-		if t.SpecVersion != s.SpecVersion && (newest == nil || t.CreatedAt.After(newest.CreatedAt)) {
+		if t.SpecVersion != s.SpecVersion && (newest == nil || t.Order().After(newest.Order())) {
 			newest = t
 		}
 	}
