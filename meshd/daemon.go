@@ -202,7 +202,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if cfg.MetricsAddr != "" {
 		g.Go(func() error { return d.observer.Serve(ctx, cfg.MetricsAddr) })
 	}
-	if err := sockets.Ready(); err != nil { // before Resume, which needs the engine, since the engine starts after meshd
+	if err := sockets.Ready(ctx); err != nil { // before Resume, which needs the engine, since the engine starts after meshd
 		d.log.Warn("cannot notify systemd that meshd is ready", "error", err)
 	}
 	failure := d.Resume()

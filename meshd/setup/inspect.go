@@ -15,8 +15,8 @@ import (
 // ErrNoSystemd is returned on a machine without systemd, where the administrator has to set up the services.
 var ErrNoSystemd = errors.New("this machine does not run systemd: start meshd as other services here, and see \"meshctl doctor\" for the rest")
 
-// memberFile exists while meshd is in a swarm.
-const memberFile = "/var/lib/meshd/membership.json"
+// MemberFile exists while meshd is in a swarm.
+const MemberFile = "/var/lib/meshd/membership.json"
 
 // Inspect returns the state of this machine and the doctor's findings. It omits findings that Plan fixes with the same options.
 func Inspect(ctx context.Context, o Options) (Machine, []doctor.Finding, error) {
@@ -37,6 +37,9 @@ func Inspect(ctx context.Context, o Options) (Machine, []doctor.Finding, error) 
 	if m.EngineUnit, err = output(ctx, "systemctl", "show", "-p", "ExecStart", "docker.service"); err != nil {
 		return m, nil, err
 	}
+	pid, _ := output(ctx, "systemctl", "show", "--value", "-p", "MainPID", "docker.service")
+	args, _ := os.ReadFile("/proc/" + strings.TrimSpace(pid) + "/cmdline") // the doctor reports an engine that does not run
+	m.EngineArgs = strings.ReplaceAll(string(args), "\x00", " ")
 	m.MovedSocket = engineSocket() == EngineSocket
 	m.SocketUnit = run(ctx, "systemctl", "cat", "meshd-docker.socket", "meshd-docker.service") == nil
 	if m.Meshd, err = program(); err != nil {
@@ -52,14 +55,14 @@ func Inspect(ctx context.Context, o Options) (Machine, []doctor.Finding, error) 
 	if m.FlagsFile, err = readFlagsFile(); err != nil {
 		return m, nil, err
 	}
-	_, err = os.Stat(memberFile)
+	_, err = os.Stat(MemberFile)
 	m.Member = err == nil
 	m.DockerSwarm, _ = doctor.InOwnSwarm(ctx, engineSocket())  // the doctor reports an unreachable engine
 	m.SocketUsers, _ = doctor.SocketUsers(ctx, engineSocket()) // likewise
 	flags := m.flags(o)
 	c := doctor.Config{Engine: engineSocket(), BesideSwarm: flags.BesideSwarm(), Ports: flags.Ports(), Free: run(ctx, "systemctl", "is-active", "-q", "meshd.service") != nil}
 	var left []doctor.Finding
-	m.LiveRestore, c.Installing = true, true
+	m.LiveRestore, c.Installing = m.DockerSwarm || m.hasOtherOptions() || m.startsWithLiveRestore(), true
 	for _, f := range doctor.Machine(ctx, c) {
 		if f.Check == doctor.LiveRestore && f.Level == doctor.Problem {
 			m.LiveRestore = false

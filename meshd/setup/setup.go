@@ -30,7 +30,8 @@ type Options struct {
 type Machine struct {
 	// EngineOptions is the content of the engine's daemon.json, or nil if there is none.
 	EngineOptions []byte
-	LiveRestore   bool
+	// LiveRestore is set if the engine has it on, and will after its next start.
+	LiveRestore bool
 	// Firewall is the program that manages the packet filter, if it is active.
 	Firewall Firewall
 	// FirewalldOptions is the content of firewalld.conf, or nil unless firewalld runs. OwnedFirewall is set if it keeps other programs
@@ -47,6 +48,8 @@ type Machine struct {
 	Running []string
 	// EngineUnit is the command line in docker.service.
 	EngineUnit string
+	// EngineArgs is the command line of the running engine, in which the unit's variables are replaced.
+	EngineArgs string
 	// MovedSocket is set if the engine listens at EngineSocket already.
 	MovedSocket bool
 	// SocketUnit is set if systemd has meshd-docker.socket.
@@ -183,6 +186,18 @@ func liveRestore(before []byte) (Step, error) {
 		Title: `set "live-restore" in ` + engineOptions + " and reload the engine, so that containers survive its restarts",
 		Files: []File{{Path: engineOptions, Content: string(after)}}, Run: reload, LiveRestore: true, Undo: reload,
 	}, nil
+}
+
+var liveRestoreFlag = regexp.MustCompile(`--live-restore(=true)?(\s|$)`)
+
+// startsWithLiveRestore reports whether the engine's next start turns live-restore on. A reload does not turn it off when it is removed
+// from daemon.json, so the running engine cannot tell.
+func (m Machine) startsWithLiveRestore() bool {
+	var options struct {
+		LiveRestore bool `json:"live-restore"`
+	}
+	_ = json.Unmarshal(m.EngineOptions, &options) // liveRestore reports an invalid file
+	return options.LiveRestore || liveRestoreFlag.MatchString(m.EngineUnit+" "+m.EngineArgs)
 }
 
 var liveRestoreOff = regexp.MustCompile(`("live-restore"\s*:\s*)false`)

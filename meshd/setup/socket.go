@@ -1,6 +1,21 @@
 package setup
 
-import "strings"
+import (
+	"regexp"
+	"strings"
+)
+
+var (
+	// usualSocket matches a -H for /var/run/docker.sock, which is also what an empty path means.
+	usualSocket = regexp.MustCompile(`unix://((/var)?/run/docker\.sock)?(\s|$)`)
+	optionsFile = regexp.MustCompile(`--config-file[= ](\S+)`)
+)
+
+// hasOtherOptions reports whether the engine reads another file than daemon.json.
+func (m Machine) hasOtherOptions() bool {
+	found := optionsFile.FindStringSubmatch(m.EngineUnit + " " + m.EngineArgs)
+	return found != nil && found[1] != engineOptions
+}
 
 // WhySocketStays says why meshd cannot get /var/run/docker.sock, or returns "" if it can.
 func (m Machine) WhySocketStays() string {
@@ -9,6 +24,10 @@ func (m Machine) WhySocketStays() string {
 		return "the engine is in a Docker swarm, and its restart would stop the containers. Run setup again when it has left that swarm"
 	case !strings.Contains(m.EngineUnit, "fd://"):
 		return "the engine does not take it from systemd (dockerd -H fd://). Set DOCKER_HOST=unix:///run/meshd/meshd.sock instead"
+	case usualSocket.MatchString(m.EngineUnit + " " + m.EngineArgs):
+		return "the engine would take it back, since docker.service names it with a further -H. Remove that, and restart the engine"
+	case m.hasOtherOptions():
+		return "the engine has its own --config-file, so setup cannot make sure that its restart stops no container"
 	case !m.SocketUnit:
 		return "systemd has no meshd-docker.socket. Install the package of meshd, which contains it"
 	}

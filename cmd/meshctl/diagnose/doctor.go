@@ -7,13 +7,16 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
+	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
@@ -43,13 +46,10 @@ func Doctor(ctx context.Context, dockerCLI command.Cli, o DoctorOptions) error {
 	if o.Format != "pretty" && o.Format != "json" {
 		return fmt.Errorf("invalid --format %q: use pretty or json", o.Format)
 	}
-	var response json.RawMessage
-	query := url.Values{}
-	if o.Everywhere {
-		query.Set("try-all", "1")
-	}
-	err := meshapi.New(dockerCLI.Client()).Get(ctx, "/mesh/doctor", query, &response)
+	response, err := askDaemon(ctx, dockerCLI.Client(), o.Everywhere)
 	if err != nil && strings.HasPrefix(dockerCLI.DockerEndpoint().Host, "unix://") {
+		ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+		defer cancel()
 		response, err = o.WithoutDaemon(ctx, err)
 	}
 	if err != nil {
@@ -76,6 +76,33 @@ func Doctor(ctx context.Context, dockerCLI command.Cli, o DoctorOptions) error {
 	default:
 		return cli.StatusError{StatusCode: 1, Status: fmt.Sprintf("%d problems", n)}
 	}
+}
+
+// ErrHangs means that meshd accepts connections, but does not respond.
+var ErrHangs = errors.New("meshd hangs")
+
+// examinationTimeout is well above the sum of the daemon's own deadlines.
+const pingTimeout, examinationTimeout = 30 * time.Second, 5 * time.Minute
+
+// askDaemon returns the findings of meshd.
+func askDaemon(ctx context.Context, api client.APIClient, everywhere bool) (response json.RawMessage, _ error) {
+	pinging, stop := context.WithTimeout(ctx, pingTimeout)
+	defer stop()
+	if _, err := api.Ping(pinging, client.PingOptions{}); err != nil && errors.Is(pinging.Err(), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("%w: it has not responded for %v", ErrHangs, pingTimeout)
+	}
+	query, timeout := url.Values{}, examinationTimeout
+	if everywhere {
+		query.Set("try-all", "1")
+		timeout *= 4
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := meshapi.New(api).Get(ctx, "/mesh/doctor", query, &response)
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		err = fmt.Errorf("%w: it responds, but has not finished its checks in %v", ErrHangs, timeout)
+	}
+	return response, err
 }
 
 func printReports(w io.Writer, found diagnosis, all bool) {

@@ -18,6 +18,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/cmd/meshctl/diagnose"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/report"
@@ -96,6 +97,10 @@ func (o Options) chooseSocket(dockerCLI command.Cli, m setup.Machine) (bool, err
 // Join lets the machine join a swarm, or says how to go on.
 func Join(ctx context.Context, dockerCLI command.Cli, join client.SwarmJoinOptions) error {
 	if len(join.RemoteAddrs) == 0 {
+		if _, err := os.Stat(setup.MemberFile); err == nil {
+			fmt.Fprintln(dockerCLI.Out(), "This machine is ready, and is a node of a cluster.")
+			return nil
+		}
 		fmt.Fprintln(dockerCLI.Out(), `This machine is ready. Next: "meshctl swarm init" for a new cluster. To join one, run "meshctl swarm join-token worker" on its manager.`)
 		return nil
 	}
@@ -154,8 +159,13 @@ func Examine(ctx context.Context, why error) doctor.Reports {
 	if errors.Is(why, fs.ErrPermission) {
 		meshd.Level, meshd.Advice = doctor.Unseen, "run it as root on this machine: the socket is root's"
 	}
+	hangs := errors.Is(why, diagnose.ErrHangs)
+	if hangs {
+		meshd.Advice = "this logs where it hangs, and systemd starts it again: systemctl kill --kill-who=main --signal=ABRT meshd"
+	}
 	findings := []doctor.Finding{meshd}
 	flags, _ := setup.ReadFlags() // the defaults are a good guess
-	findings = append(findings, doctor.Machine(ctx, doctor.Config{Engine: engineSocket, BesideSwarm: flags.BesideSwarm(), Ports: flags.Ports(), Free: true})...)
+	c := doctor.Config{Engine: engineSocket, BesideSwarm: flags.BesideSwarm(), Ports: flags.Ports(), Free: !hangs}
+	findings = append(findings, doctor.Machine(ctx, c)...)
 	return doctor.Reports{Reports: []doctor.Report{{Hostname: name, Time: time.Now(), Findings: findings}}}
 }

@@ -24,7 +24,6 @@ import (
 	"strconv"
 
 	"github.com/coreos/go-systemd/v22/activation"
-	"github.com/coreos/go-systemd/v22/daemon"
 	"golang.org/x/sys/unix"
 )
 
@@ -82,12 +81,6 @@ func inherited() ([]net.Listener, error) {
 		out = append(out, l)
 	}
 	return out, nil
-}
-
-// Ready notifies systemd that the daemon accepts clients.
-func Ready() error {
-	_, err := daemon.SdNotify(true, daemon.SdNotifyReady)
-	return err
 }
 
 // Listen opens a socket that only root and a group may use. It replaces the file at path, and the file is removed when the socket is
