@@ -108,8 +108,12 @@ func (l *lifetimeLab) endConnections(count int) {
 	}
 	l.vanish(gone)
 	l.age(10)
+	tries := map[*talk]uint8{} // all at once, since the pauses between tries double
 	for _, c := range gone {
-		l.loseClient(c)
+		tries[c] = l.triesInVain(c)
+	}
+	for _, c := range gone {
+		l.loseClient(c, tries[c])
 	}
 }
 
@@ -122,11 +126,10 @@ func (l *lifetimeLab) stall(c *talk) {
 	}
 }
 
-func (l *lifetimeLab) loseClient(c *talk) {
+func (l *lifetimeLab) loseClient(c *talk, before uint8) {
 	l.t.Helper()
 	switch c.ending {
 	case stalled:
-		before := l.triesInVain(c)
 		eventually.True(l.t, "the server tries again", func() bool { return l.triesInVain(c) > before })
 		l.giveUpSoon(c)
 	case rebound:
