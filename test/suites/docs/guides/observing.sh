@@ -17,6 +17,7 @@ meshctl service update --quiet --label-add mesh.allow.from=none shop_cache >/dev
 check "the cache refuses a connection" is_refused
 check "the refusal is listed" prints 'shop_web +shop_cache +6379/tcp +refused +no rule in mesh.allow.from' meshctl net flows --denied
 check "a trace names the missing rule" fails_with 'add shop_web:6379 to mesh.allow.from of shop_cache' meshctl net trace shop_web.1 cache:6379
+await the-paths-between-nodes
 follow prometheus-metrics
 # TestNetworkCanBeSeen runs this stack with a real Prometheus.
 export {GRAFANA,PROMETHEUS}_IMAGE=registry.example.com/shop/web:1.0
