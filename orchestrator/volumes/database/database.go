@@ -94,8 +94,14 @@ func (c Container) Server() Server {
 			out.Name, out.Dir = Named(words[0]), c.dataDir(kindOf(words[0]), words)
 		}
 	}
-	out.Scripted = out.Dir == "" && slices.ContainsFunc(kinds, func(k kind) bool { return c.variable(k.image)+c.variable(k.variable) != "" })
+	out.Scripted = out.Dir == "" && HasVariables(c.Env)
 	return out
+}
+
+// HasVariables reports whether an environment has a variable that the image of a database sets.
+func HasVariables(env []string) bool {
+	c := Container{Env: env}
+	return slices.ContainsFunc(kinds, func(k kind) bool { return c.variable(k.image)+c.variable(k.variable) != "" })
 }
 
 func onlyPrints(option string) bool {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/volumes/database"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
 )
@@ -117,12 +118,21 @@ func TestOneServerOnANode(t *testing.T) {
 	c.meshctl("node1", "service", "exec", "kv.1", "redis-cli", "shutdown") // the waiting replica must not take its place
 	c.taskPrints("kv.1", listStarts, "empty reused")
 	c.obey("node1", "runs Redis")
-	c.createDatabase("pair", "source=pair", `sleep 3; eval "$START"`, "--env", "START="+redisCommand, "--env", "REDIS_VERSION=7", "--replicas", "2")
+	c.mustDocker("node1", "create", "--name", "template", databaseImage, "true")
+	c.mustDocker("node1", "commit", "--change", "ENV REDIS_VERSION=7", "template", "apps/redis")
+	c.mustDocker("node1", "rm", "--volumes", "template")
+	c.mustMeshctl("service", "create", "-d", "--no-resolve-image", "--init", "--restart-delay", "1s", "--name", "pair", "--replicas", "2",
+		"--mount", "source=pair,target=/data", "--env", "START="+redisCommand, "apps/redis", "sh", "-c", `sleep 3; eval "$START"`)
 	c.obey("node1", "service pair .*"+secondServer)
 	c.taskPrints("pair", listStarts, "empty")
 
-	c.createDatabase("sidecar", "source=kv", "sleep 1d", "--replicas", "2")
-	c.running("node1", "sidecar", 2)
+	c.createDatabase("sidecar", "source=kv", "sleep 1d", "--replicas", "2", "--env", "REDIS_VERSION=7")
+	c.within(database.Trial/2, "a variable of the service delays no replica", func() error {
+		if out := c.mustMeshctl("service", "ls", "--filter", "name=sidecar"); !strings.Contains(out, "2/2") {
+			return fmt.Errorf("%s", out)
+		}
+		return nil
+	})
 	c.mustDocker("node1", "run", "-d", "--init", "--name", "stray", "-v", "kv:/data", databaseImage, "sleep", "1d")
 	c.obey("node1", "container stray can write to volume kv")
 	c.mustDocker("node1", "rm", "stray")

@@ -35,6 +35,10 @@ func (st *Store) Database(ctx context.Context, id string) (agent.Database, error
 	}
 	c := res.Container
 	out := agent.Database{Server: st.observed(id, serverOf(c.Config)), Local: database.Mounts{}, Shared: database.Mounts{}}
+	if out.Scripted { // an application may get such variables from a file that it shares with its database
+		image, err := st.Engine.API().ImageInspect(ctx, c.Image)
+		out.Scripted = err != nil || image.Config != nil && database.HasVariables(image.Config.Env)
+	}
 	for _, m := range c.Mounts {
 		local, shared, err := st.sourcesOf(ctx, m)
 		if err != nil {
