@@ -67,6 +67,7 @@ func Add(ctx context.Context, dockerCLI command.Cli, hosts []string, o AddOption
 		var facts map[string]string
 		l, err := admit(ctx, dockerCLI, logins[i], join[1])
 		if err == nil {
+			fmt.Fprintln(dockerCLI.Out(), "Setting the machine up, which can take a minute.")
 			facts, err = l.run(ctx, joinScript(path.Ext(o.Package), join), input, dockerCLI.Out(), io.Discard)
 		}
 		if err != nil {
@@ -77,6 +78,7 @@ func Add(ctx context.Context, dockerCLI command.Cli, hosts []string, o AddOption
 		if err := saveDestination(ctx, dockerCLI.Client(), facts["node"], host); err != nil {
 			fmt.Fprintf(dockerCLI.Err(), "Warning: cannot set the node's label %s, which upgrades use to log in: %v\n", label.SSH, err)
 		}
+		fmt.Fprintln(dockerCLI.Out(), "Testing its network.")
 		printProof(ctx, dockerCLI, facts["node"])
 	}
 	return errs

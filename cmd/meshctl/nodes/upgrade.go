@@ -86,7 +86,7 @@ func upgradeAll(ctx context.Context, api client.APIClient, out io.Writer, nodes 
 	}
 	var version string
 	for i, n := range nodes {
-		fmt.Fprintf(out, "%s (%d of %d): ", n.Description.Hostname, i+1, len(nodes))
+		fmt.Fprintf(out, "%s (%d of %d): installing and restarting ... ", n.Description.Hostname, i+1, len(nodes))
 		if version, err = install(n); err != nil {
 			fmt.Fprintln(out, "failed")
 			return fmt.Errorf("upgrade stopped at node %s, %d of %d nodes are upgraded: %w\n%s", n.Description.Hostname, i, len(nodes), err, stillHeld)

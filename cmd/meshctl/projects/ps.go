@@ -88,14 +88,18 @@ func replaced(t swarm.Task, all []swarm.Task) bool {
 }
 
 // health returns the state of the health check of a running container, and its text in the status. A check that only the image declares
-// shows until it has passed.
+// shows only if it fails.
 func health(t swarm.Task) (state, text string) {
-	switch check := t.Spec.ContainerSpec.Healthcheck; {
+	check := t.Spec.ContainerSpec.Healthcheck
+	checked, starts := check != nil && !slices.Equal(check.Test, []string{"NONE"}), t.Status.State == swarm.TaskStateStarting
+	switch {
 	case reasons.TaskFromText(t.Status).Has(reasons.NeverHealthy):
 		return "unhealthy", " (unhealthy)"
-	case t.Status.State == swarm.TaskStateStarting:
+	case starts && checked:
 		return "starting", " (health: starting)"
-	case check != nil && !slices.Equal(check.Test, []string{"NONE"}):
+	case starts:
+		return "starting", " (starting)"
+	case checked:
 		return "healthy", " (healthy)"
 	}
 	return "", ""

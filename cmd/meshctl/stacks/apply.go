@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -284,7 +285,10 @@ func (s *sender) sendService(ctx context.Context, service Service, old swarm.Ser
 		s.record(ctx, created.ID, service, created.Warnings)
 		return nil
 	}
-	s.say("Updating service %s (id: %s)", service.Name, old.ID)
+	inProject := label.InProject(task.ContainerSpec)
+	if !inProject { // Docker says so of all services, and scripts expect it
+		s.say("Updating service %s (id: %s)", service.Name, old.ID)
+	}
 	task.ForceUpdate = old.Spec.TaskTemplate.ForceUpdate
 	if service.Recreate {
 		task.ForceUpdate++
@@ -297,6 +301,13 @@ func (s *sender) sendService(ctx context.Context, service Service, old swarm.Ser
 		return fmt.Errorf("failed to update service %s: %w", service.Name, err)
 	}
 	s.record(ctx, old.ID, service, updated.Warnings)
+	switch stored := s.changes[len(s.changes)-1].Stored; {
+	case !inProject:
+	case stored != nil && reflect.DeepEqual(stored.Spec, old.Spec):
+		s.say("Service %s is up to date", service.Name)
+	default:
+		s.say("Updating service %s (id: %s)", service.Name, old.ID)
+	}
 	return nil
 }
 

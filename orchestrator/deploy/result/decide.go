@@ -247,6 +247,8 @@ func (sum survey) obstacle(o Observation) (text string, stuck bool) {
 		return o.describe(*sum.worst.lastEnded), false
 	case sum.phase > monitored:
 		return o.describe(sum.worst.task), sum.phase == blocked
+	case sum.phase == monitored && o.config().Monitor < time.Second: // as in a project
+		return "confirming", false
 	case sum.phase == monitored:
 		return fmt.Sprintf("monitoring for %s", o.config().Monitor), false
 	case o.updating():

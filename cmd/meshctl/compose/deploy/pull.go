@@ -16,8 +16,10 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose"
 	"github.com/meshd/meshd/cmd/meshctl/images"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -136,8 +138,28 @@ func (d *projectDeploy) followImages(ctx context.Context) error {
 			if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsNotImplemented(err) { // Build fails for these managers and names
 				return err
 			}
+			if d.wasRolledBack(ctx, name, ref) {
+				fmt.Fprintf(d.cli.Err(), "Service %s keeps its image, since a rollback has undone its last build; --build deploys one\n", name)
+				continue
+			}
 			d.built[name] = ref
 		}
 	}
 	return err
+}
+
+// wasRolledBack reports whether a rollback has replaced a built image of a service by the one that it has now.
+func (d *projectDeploy) wasRolledBack(ctx context.Context, name, built string) bool {
+	deployed, running := d.deployed[name].Name, d.runningImage(name)
+	if d.Build || built == "" || built == running {
+		return false
+	}
+	var history []report.Deploy // stays empty for managers that keep none
+	_ = meshapi.New(d.cli.Client()).Get(ctx, report.StacksPath+d.written.Name+"/history", nil, &history)
+	for i := 1; i < len(history); i++ {
+		if history[i].Restores != 0 && history[i].Images[deployed] == running && history[i-1].Images[deployed] == built {
+			return true
+		}
+	}
+	return false
 }
