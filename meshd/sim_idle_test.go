@@ -20,6 +20,7 @@ var idleWork = []string{
 	"orchestrator/dispatcher.(*Dispatcher).recordReports", "orchestrator/transport/rpc.(*Server).recheck", "meshd/manager.(*Manager).reconnectNodes",
 	// The leader's control loops, and the search for unused networks.
 	"orchestrator/control.runRounds", "orchestrator/agent.(*Agent).runPruner",
+	"orchestrator/leader.awaitClockStep",
 }
 
 func TestUnusedFeaturesAreIdle(t *testing.T) {

@@ -44,7 +44,7 @@ func beDaemon(args []string) error {
 	if len(l) != 1 {
 		return fmt.Errorf("%d sockets, want one", len(l))
 	}
-	if err := Ready(t.Context()); err != nil {
+	if err := Ready(context.Background()); err != nil {
 		return err
 	}
 	return http.Serve(l[0], http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, args[1]) }))

@@ -24,7 +24,8 @@ func (l *movingLab) failOver(to *node) {
 // wantResets waits for the resets of connections, and sends nothing.
 func (l *movingLab) wantResets(when string, list ...carried) {
 	l.t.Helper()
-	began, end := time.Now(), deadline()
+	began := time.Now()
+	end := began.Add(3 * patience) // a node first lists its connections four times, which takes seconds on a busy machine
 	for _, c := range list {
 		l.check(c.SetDeadline(end))
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
