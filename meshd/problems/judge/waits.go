@@ -133,7 +133,8 @@ func (sc *serviceCase) stuckOnNode(s *slot) *Finding {
 	causes := []string{NodeDown(n.ID), EngineSilent(n.ID), sc.wrongData()}
 	switch {
 	case t.Why().Has(reasons.Pulling):
-		reason, since, limit, advice = "it is still pulling its image", t.Began(), maxPulling, "wait, or check the node's connection to the registry"
+		reason, since, limit = "it is still pulling its image", t.Began(), maxPulling
+		advice = "wait, or check the node's connection to the registry"
 	case t.Why().Has(reasons.AwaitsStop | reasons.AwaitsLease):
 		if limit = maxStopping; sc.Passed(since.Add(limit)) { // the search for the grace period is slow
 			limit += longestGrace(sc.View, t)
