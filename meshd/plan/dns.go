@@ -202,5 +202,6 @@ func ContainerName(a protocol.Assignment) string {
 // ManagesNetwork reports whether a container may change its own addresses, routes and firewall.
 func ManagesNetwork(spec *swarm.ContainerSpec) bool {
 	netAdmin := func(name string) bool { return name == "ALL" || strings.HasSuffix(name, "NET_ADMIN") }
-	return slices.ContainsFunc(spec.CapabilityAdd, netAdmin) || spec.Labels[label.Privileged] != "" && !label.IsOff(spec.Labels[label.Privileged])
+	privileged := spec.Labels[label.Privileged]
+	return slices.ContainsFunc(spec.CapabilityAdd, netAdmin) || privileged != "" && !label.IsOff(privileged)
 }

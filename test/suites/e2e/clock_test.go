@@ -80,6 +80,9 @@ func TestClockSteps(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.within(2*time.Minute, "all nodes are ready", func() error {
+			if r := c.meshctl("node1", "net", "peers", "node3"); r.code != 0 { // only a new session leads there
+				return fmt.Errorf("%v", r)
+			}
 			if r := c.meshctl("node1", "node", "ls", "--format", "{{.Status}}"); strings.Count(r.out, "Ready") != 3 {
 				return fmt.Errorf("%v", r)
 			}

@@ -31,10 +31,10 @@ func ruleMatches() [][]string {
 		{"-s $client", "! -s $client", "-s $container", "-s $subnet", "-s 172.16.0.0/12", "! -s 172.16.0.0/12", "-s 10.0.0.0/8",
 			"-m iprange --src-range $container-$container"},
 		{"-d $client", "! -d $client", "-d $container", "-d 172.16.0.0/12", "-d $node", "-m addrtype --dst-type LOCAL"},
-		{"-p tcp", "-p udp", "-p tcp --dport 5000", "-p udp --dport 5000", "-p tcp --dport 6000:6199", "-p tcp ! --dport 5000", "-p tcp --sport 5000",
-			"-p udp -m multiport --ports 5000,5001", "-p tcp --syn", "-p tcp ! --syn", "-p tcp --tcp-flags PSH PSH"},
-		{"-m conntrack --ctstate NEW", "-m conntrack --ctstate ESTABLISHED,RELATED", "-m conntrack ! --ctstate NEW", "-m conntrack --ctstate DNAT",
-			"-m conntrack --ctorigdstport 6000:6199", "-m conntrack --ctdir REPLY", "-m state --state INVALID"},
+		{"-p tcp", "-p udp", "-p tcp --dport 5000", "-p udp --dport 5000", "-p tcp --dport 6000:6199", "-p tcp ! --dport 5000",
+			"-p tcp --sport 5000", "-p udp -m multiport --ports 5000,5001", "-p tcp --syn", "-p tcp ! --syn", "-p tcp --tcp-flags PSH PSH"},
+		{"-m conntrack --ctstate NEW", "-m conntrack --ctstate ESTABLISHED,RELATED", "-m conntrack ! --ctstate NEW",
+			"-m conntrack --ctstate DNAT", "-m conntrack --ctorigdstport 6000:6199", "-m conntrack --ctdir REPLY", "-m state --state INVALID"},
 		{"-m length --length 500:1500", "-m length --length 0:100", "-m string --algo bm --string :", "-m ttl --ttl-lt 64", "-m mark --mark 0",
 			"-m connbytes --connbytes 2: --connbytes-dir both --connbytes-mode packets", "-m comment --comment -j"},
 	}
@@ -109,7 +109,9 @@ func (s *ruleSite) named() (published, own bool) {
 	var check report.Check
 	must(s.t, json.Unmarshal([]byte(out), &check))
 	for _, c := range check.UserChains {
-		ports := []userchain.Port{{Protocol: "tcp", Published: taskPort, Target: echoPort}, {Protocol: "udp", Published: taskPort, Target: echoPort}}
+		ports := []userchain.Port{
+			{Protocol: "tcp", Published: taskPort, Target: echoPort}, {Protocol: "udp", Published: taskPort, Target: echoPort},
+		}
 		published, own = published || len(c.Differing(ports)) > 0, own || len(c.DifferingForTasks()) > 0
 	}
 	return published, own
