@@ -19,7 +19,7 @@ type linkDescs struct{ up, roundTrip, loss, mtu *metric }
 
 func newLinkDescs() linkDescs {
 	return linkDescs{
-		up:        newGauge("link_up", "1 if the path to the node works, 0 if it is broken. Paths that are not measured have none.", "node", "path"),
+		up:        newGauge("link_up", "1 if the path to the node works, 0 if it is broken. Unmeasured paths have none.", "node", "path"),
 		roundTrip: newGauge("link_round_trip_seconds", "Shortest time until the node responded to one of the last probes.", "node", "path"),
 		loss:      newGauge("link_loss_ratio", "Share of about the last hundred probes to the node that got no response.", "node", "path"),
 		mtu:       newGauge("link_mtu_bytes", "Largest packet that passes between this machine and the node.", "node", "path"),

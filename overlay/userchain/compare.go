@@ -77,7 +77,8 @@ func (j *judge) follow(p packet) outcome {
 	return o
 }
 
-// compare reports the rules by which the outcomes for a container's packet and for a task's differ. A rule that names tasks is meant that way.
+// compare reports the rules by which the outcomes for a container's packet and for a task's differ. A rule that names tasks is meant
+// that way.
 func (j *judge) compare(docker, here packet) {
 	was, is := j.follow(docker), j.follow(here)
 	for _, s := range was.lacking(is) {

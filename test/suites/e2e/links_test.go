@@ -122,7 +122,8 @@ func TestOwnNetwork(t *testing.T) {
 	}
 	// The first SYN of each connection from node1 to a port of the trial is lost. Another driver makes the node repeat its trial.
 	c.script("node2", `nft 'table netdev lossy { set seen { type inet_service; flags dynamic; }; chain in {
-		type filter hook ingress device eth0 priority 0; tcp dport 20000-29999 tcp flags syn tcp sport != @seen add @seen { tcp sport } drop; }; }'`)
+		type filter hook ingress device eth0 priority 0;
+		tcp dport 20000-29999 tcp flags syn tcp sport != @seen add @seen { tcp sport } drop; }; }'`)
 	restart("--datapath=bridge")
 	c.awaitProblem("machine_fault", "with Linux ", "each connection from node1", "loses its first packet", "boot another kernel")
 	c.script("node2", "nft delete table netdev lossy")
