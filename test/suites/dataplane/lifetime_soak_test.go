@@ -42,7 +42,7 @@ func TestTableAgainstConntrack(t *testing.T) {
 	l.serveVisitors(server.ns)
 
 	var visitors sync.WaitGroup
-	var visits, failures atomic.Int64
+	var visits, skipped, failures atomic.Int64
 	began := time.Now()
 	report := func(err error) {
 		if err != nil && failures.Add(1) < 10 {
@@ -55,7 +55,12 @@ func TestTableAgainstConntrack(t *testing.T) {
 		visitors.Go(func() {
 			_ = in(l.client, func() error {
 				for n := visits.Add(1); time.Since(began) < *soakTime; n = visits.Add(1) {
-					time.Sleep(time.Until(began.Add(time.Duration(n) * time.Second / time.Duration(*soakRate))))
+					wait := time.Until(began.Add(time.Duration(n) * time.Second / time.Duration(*soakRate)))
+					if wait < -time.Second { // after a pause of this process, catching up would be a flood that conntrack cannot hold either
+						skipped.Add(1)
+						continue
+					}
+					time.Sleep(wait)
 					report(visit(l.nodes[0].published(), later))
 				}
 				return nil
@@ -70,7 +75,7 @@ func TestTableAgainstConntrack(t *testing.T) {
 		entry, backend := l.occupied(l.nodes[0]), l.occupied(l.nodes[1])
 		most = max(most, float64(max(entry, backend))/float64(tracked))
 		t.Logf("%v: %d visits; conntrack %d, entry node %d, task's node %d",
-			time.Since(began).Round(time.Second), visits.Load(), tracked, entry, backend)
+			time.Since(began).Round(time.Second), visits.Load()-skipped.Load(), tracked, entry, backend)
 	}
 	visitors.Wait()
 	if most > 2 || failures.Load() > 0 {
