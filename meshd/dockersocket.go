@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -85,10 +84,7 @@ func (d *DockerSocket) Serve(ctx context.Context, l *net.UnixListener) error {
 	d.lost.Store(time.Now().UnixNano()) // it may be about to start
 	alone := &connListener{Queue: connqueue.New()}
 	node := noDaemon{fixedNode{errNoDaemon}}
-	srv := http.Server{
-		Handler:           api.New(api.Config{Node: node, Custodian: node, Engine: d.Engine, Logger: d.Logger}),
-		ReadHeaderTimeout: time.Minute,
-	}
+	srv := api.New(api.Config{Node: node, Custodian: node, Engine: d.Engine, Logger: d.Logger}).HTTPServer(ctx)
 	srv.SetKeepAlivesEnabled(false) // the daemon should get the client's next request
 	go func() { _ = srv.Serve(alone) }()
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()

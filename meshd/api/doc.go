@@ -7,6 +7,8 @@
 // Server.ServeHTTP assigns an ID to each request and writes it to the audit log.
 // Server.dispatch checks the version in the path and looks for a route. A request
 // without a route is forwarded to the engine, in a version that the engine supports.
+// A handler for a route of the engine only decides whether the request concerns the
+// swarm or a guard. If not, or if the body is damaged, it forwards the request as it came.
 // Each of these packages lists the routes of its handlers:
 //
 //	cluster     the swarm itself: init, join, leave, settings, keys
@@ -35,6 +37,7 @@
 //	backups     backups of the swarm's state
 //	dashboard   the dashboard's files and streams
 //	engine      the proxy, and translation for engines that are older than the client
+//	hijack      attach, exec and other requests that take over their connection
 //
 // Each route declares the right that it needs (package access), and hide keeps passwords from viewers.
 //

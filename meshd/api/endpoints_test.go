@@ -74,7 +74,8 @@ func allCalls() []call {
 
 		{"POST /networks/create", `{"Name":"ov","Driver":"overlay","Labels":{"k":"v"}}`, 201, `"Id":"`},
 		{"POST /networks/create", `{"Name":"ov","Driver":"overlay"}`, 409, "network with name ov already exists"},
-		{"POST /networks/create", `{"Name":"x","Driver":"overlay","Ingress":true}`, 409, "ingress"}, {"POST /networks/create", `[`, 400, "invalid JSON"},
+		{"POST /networks/create", `{"Name":"x","Driver":"overlay","Ingress":true}`, 409, "ingress"},
+		{"POST /networks/create", `{"Driver":"overlay"}[`, 400, "invalid JSON"},
 		{"GET /networks", "", 200, "bridge"}, {filtered("/networks", "scope", "swarm"), "", 200, "ov"}, {filtered("/networks", "driver", "overlay"), "", 200, "ov"},
 		{filtered("/networks", "name", "ov"), "", 200, "ov"}, {filtered("/networks", "label", "k=v"), "", 200, "ov"},
 		{filtered("/networks", "dangling", "true"), "", 200, "ov"}, {filtered("/networks", "type", "custom"), "", 200, "ov"},

@@ -1,7 +1,10 @@
 package api
 
 import (
+	"cmp"
+	"context"
 	"crypto/rand"
+	"errors"
 	"net/http"
 	"net/url"
 	"path"
@@ -11,8 +14,10 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/builds"
+	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/hide"
+	"github.com/meshd/meshd/meshd/api/hijack"
 	"github.com/meshd/meshd/meshd/api/nodes"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
@@ -43,11 +48,8 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		s.log.Error("panic in an API handler", "request", id, "method", r.Method, "path", r.URL.Path, "panic", p, "stack", string(debug.Stack()))
 		s.replyError(w, r, fault.New(http.StatusInternalServerError, "internal error of meshd; see this node's log for details of request %s", id))
 	}()
-	h := w.Header()
-	h.Set("Api-Version", wire.Latest.String())
-	h.Set("Server", "meshd/"+s.version+" (linux)")
-	h.Set("Docker-Experimental", "false")
-	h.Set("Ostype", "linux")
+	s.engine.SetHeaders(w.Header())
+	w.Header().Set("Server", "meshd/"+s.version+" (linux)")
 	wire.RecodeAuth(r)
 	if err := s.dispatch(w, r); err != nil {
 		s.replyError(w, r, err)
@@ -57,6 +59,10 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 // replyError sends an error to the client, and logs it if it may be a fault of meshd.
 func (s *Server) replyError(w http.ResponseWriter, r *http.Request, err error) {
 	f := fault.Of(err)
+	if f.Status >= http.StatusInternalServerError && errors.Is(r.Context().Err(), context.Canceled) {
+		w.WriteHeader(wire.StatusClientClosed) // that is the cause, whatever the error says
+		return
+	}
 	if f.Status >= http.StatusInternalServerError && f.Status != http.StatusServiceUnavailable && f.Status != http.StatusNotImplemented {
 		s.log.Error("API request failed", "request", w.Header().Get(audit.RequestID), "method", r.Method, "path", r.URL.Path, "error", err)
 	}
@@ -70,7 +76,10 @@ func (s *Server) replyError(w http.ResponseWriter, r *http.Request, err error) {
 func cleanPath(r *http.Request) *http.Request {
 	clean := &url.URL{RawQuery: r.URL.RawQuery}
 	if strings.HasPrefix(r.URL.Path, "/") {
-		clean.Path = path.Clean(r.URL.Path)
+		clean.Path = wire.PlainVersion(path.Clean(r.URL.Path))
+	}
+	if _, rest, _ := wire.SplitVersion(clean.Path); rest == "/debug/pprof" && strings.HasSuffix(r.URL.Path, "/") {
+		clean.Path += "/" // the only route of the engine that needs it
 	}
 	out := r.WithContext(r.Context())
 	out.URL = clean
@@ -103,22 +112,26 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	v, rest, versioned := wire.SplitVersion(r.URL.Path)
-	if versioned {
-		low := s.engine.MinVersionFor(r.Context(), v)
-		switch {
-		case wire.Latest.Less(v):
-			return fault.Invalid("client version %s is too new. Maximum supported API version is %s", v, wire.Latest)
-		case v.Less(low):
-			return fault.Invalid("client version %s is too old. Minimum supported API version is %s, please upgrade your client to a newer version", v, low)
-		}
-		r = wire.AtVersion(r, v)
+	if engine.IsGRPC(r) {
+		return s.engine.Forward(w, r)
 	}
+	v, rest, versioned := wire.SplitVersion(r.URL.Path)
 	if rest == "" { // a CONNECT request, or a URL without a path
 		return fault.New(http.StatusNotFound, "page not found")
 	}
 	if err := wire.RejectVersion(rest); err != nil {
 		return err
+	}
+	if versioned {
+		byEngine, err := s.checkVersion(r, v, rest)
+		if byEngine {
+			return s.engine.Forward(w, r)
+		}
+		if err != nil {
+			return err
+		}
+		r = wire.AtVersion(r, v)
+		s.engine.SetHeaders(w.Header()) // the check may have learned of another engine
 	}
 	r.URL = &url.URL{Path: rest, RawQuery: r.URL.RawQuery}
 	w, err := hide.Passwords(w, r)
@@ -140,7 +153,7 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request) error {
 	if err := s.engine.TranslateQuery(r, segments); err != nil {
 		return err
 	}
-	if err := builds.RefuseBuildx(r); err != nil {
+	if err := cmp.Or(builds.RefuseBuildx(r), hijack.CheckProtocol(w, r)); err != nil {
 		return err
 	}
 	for _, rt := range s.routes {

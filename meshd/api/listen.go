@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/wire"
 )
 
 const (
@@ -30,27 +31,20 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	var handlers sync.WaitGroup // unlike Shutdown, it also waits for handlers with hijacked connections
-	srv := &http.Server{
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			handlers.Add(1)
-			defer handlers.Done()
-			// A client may keep the connection of an exec open after the exec has ended. The handler
-			// would wait for the client, and http.Server does not close hijacked connections.
-			defer context.AfterFunc(requests, func() { _ = connOf(r).Close() })()
-			s.serveTrusted(w, r)
-		}),
-		BaseContext: func(net.Listener) context.Context { return requests },
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			return audit.WithPeer(context.WithValue(ctx, connKey{}, c), c)
-		},
-		ConnState: func(c net.Conn, state http.ConnState) {
-			if state == http.StateClosed {
-				s.stacks.Closed(c, ctx.Err() == nil)
-			}
-		},
-		ReadHeaderTimeout: headerTimeout,
-		MaxHeaderBytes:    maxHeaders,
-		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+	srv := s.HTTPServer(requests)
+	serve := srv.Handler
+	srv.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		handlers.Add(1)
+		defer handlers.Done()
+		// A client may keep the connection of an exec open after the exec has ended. The handler
+		// would wait for the client, and http.Server does not close hijacked connections.
+		defer context.AfterFunc(requests, func() { _ = connOf(r).Close() })()
+		serve.ServeHTTP(w, r)
+	})
+	srv.ConnState = func(c net.Conn, state http.ConnState) {
+		if state == http.StateClosed {
+			s.stacks.Closed(c, ctx.Err() == nil)
+		}
 	}
 	stopped := make(chan struct{})
 	go func() {
@@ -72,6 +66,29 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	handlers.Wait()
 	s.engine.Close()
 	return nil
+}
+
+// HTTPServer returns the server behind Serve, for a caller that starts and stops it itself. ctx is the parent of all requests.
+func (s *Server) HTTPServer(ctx context.Context) *http.Server {
+	// As at the engine's socket, clients may begin with HTTP/2. Those of restricted users may not, since their limits count connections.
+	protocols := &http.Protocols{}
+	protocols.SetHTTP1(true)
+	protocols.SetUnencryptedHTTP2(!access.UserOf(ctx).Restricted())
+	return &http.Server{
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			r, done := wire.UntilHangup(r, connOf(r))
+			defer done()
+			s.serveTrusted(w, r)
+		}),
+		BaseContext: func(net.Listener) context.Context { return ctx },
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return audit.WithPeer(context.WithValue(ctx, connKey{}, c), c)
+		},
+		Protocols:         protocols,
+		ReadHeaderTimeout: headerTimeout,
+		MaxHeaderBytes:    maxHeaders,
+		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+	}
 }
 
 type connKey struct{}

@@ -126,7 +126,7 @@ func TestSwarmRoutesNeverReachTheEngine(t *testing.T) {
 			}
 		}
 	}
-	for _, target := range []string{"/v1.41.0/info", "/v1.041/info", "/V1.41/info", "/v1.41/v1.41/info", "/v1/info"} {
+	for _, target := range []string{"/v1.41.2/info", "/V1.41/info", "/v1.41/v1.41/info", "/v1/info"} {
 		if res := send(t, socket, "GET", target); res.StatusCode != http.StatusBadRequest {
 			t.Errorf("%s: status %d, want 400", target, res.StatusCode)
 		}

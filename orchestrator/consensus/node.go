@@ -82,6 +82,8 @@ type Node struct {
 	raft *raft.Raft
 	fsm  *fsm
 	disk *disk
+	// opened is the time of Open.
+	opened time.Time
 
 	stream    *streamLayer
 	transport *raft.NetworkTransport
@@ -116,6 +118,7 @@ func Open(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg:      cfg,
 		disk:     d,
+		opened:   time.Now(),
 		notify:   make(chan bool, leaderEvents),
 		observed: make(chan raft.Observation, observerCapacity),
 		stop:     stop,
@@ -269,6 +272,14 @@ func (n *Node) Close() error {
 func (n *Node) Leader() (nodeID, addr string) {
 	a, id := n.raft.LeaderWithID()
 	return string(id), string(a)
+}
+
+// Leaderless returns for how long this node has had no leader, or zero if it has one.
+func (n *Node) Leaderless() time.Duration {
+	if id, _ := n.Leader(); id != "" {
+		return 0
+	}
+	return time.Since(cmp.Or(n.raft.LastContact(), n.opened)) // a leader that steps down sets the contact too
 }
 
 // IsLeader reports whether this node is the leader.

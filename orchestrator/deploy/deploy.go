@@ -107,6 +107,7 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 	if next.FileChanges, err = chooseVersions(tx.View, &want, old, ch.Restore || ch.Rollback); err != nil {
 		return err
 	}
+	keepPlatforms(&want.TaskTemplate, old.Spec.TaskTemplate)
 	want.TaskTemplate = keepUnlimitedAttempts(want.TaskTemplate, old.Spec.TaskTemplate)
 	previous := old.Spec
 	next.Spec, next.PreviousSpec = want, &previous

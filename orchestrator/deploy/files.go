@@ -14,15 +14,16 @@ const firstVersions = "first"
 // ShownTemplate returns the template of a service for clients. It has label.Files if the service was rolled back to earlier data, so
 // that a client which sends it back, as "service scale" does, leaves it at that.
 func ShownTemplate(v *store.View, s *store.Service) swarm.TaskSpec {
-	if namesVersions(s.Spec.TaskTemplate) {
-		return s.Spec.TaskTemplate
+	t := AsSent(s.Spec.TaskTemplate)
+	if namesVersions(t) {
+		return t
 	}
-	for id := range store.FileVersionsOf(s.Spec.TaskTemplate) {
+	for id := range store.FileVersionsOf(t) {
 		if _, versions := v.Payload(id); versions.Current > 0 {
-			return store.WithFileVersions(s.Spec.TaskTemplate, firstVersions)
+			return store.WithFileVersions(t, firstVersions)
 		}
 	}
-	return s.Spec.TaskTemplate
+	return t
 }
 
 func namesVersions(t swarm.TaskSpec) bool {

@@ -62,7 +62,7 @@ func TestAuditLog(t *testing.T) {
 		{"GET", "/v1.41/swarm", "", audit.Entry{Path: "/swarm", Status: 200}},
 		{"GET", "/v1.41//swarm/%75nlockkey/", "", audit.Entry{Path: "/swarm/unlockkey", Status: 200}},
 		{"GET", "/mesh/backup", "", audit.Entry{Path: "/mesh/backup", Status: 200}},
-		{"GET", "/v1.41.0/swarm", "", audit.Entry{}},
+		{"GET", "/v1.41.2/swarm", "", audit.Entry{}},
 		{"GET", "/configs", "", audit.Entry{Path: "/configs", Status: 200}},
 		{"GET", "/configs/nope", "", audit.Entry{Path: "/configs/nope", Status: 404, Error: "config nope not found"}},
 		{"GET", "/containers/c1/archive?path=/etc", "", audit.Entry{Path: "/containers/c1/archive", Status: 404, Error: "page not found"}},

@@ -32,13 +32,14 @@ type peerKey struct{}
 // WithPeer returns a context with the client at the other end of c. For a unix socket, this is the user and
 // the process that opened the connection.
 func WithPeer(ctx context.Context, c net.Conn) context.Context {
-	sc, ok := c.(*net.UnixConn)
-	if !ok {
+	if c.LocalAddr().Network() != "unix" {
 		return context.WithValue(ctx, peerKey{}, Peer{Addr: c.RemoteAddr().String()})
 	}
 	var p Peer
-	if cred, err := proc.Peer(sc); err == nil { // otherwise the process stays unknown
-		p.UID, p.PID = &cred.Uid, cred.Pid
+	if sc, ok := c.(*net.UnixConn); ok {
+		if cred, err := proc.Peer(sc); err == nil { // otherwise the process stays unknown
+			p.UID, p.PID = &cred.Uid, cred.Pid
+		}
 	}
 	return context.WithValue(ctx, peerKey{}, p)
 }

@@ -5,11 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"net/netip"
+	"net/url"
 	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/network"
 
+	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -35,6 +37,8 @@ func (h *Handlers) swarmTarget(ctx context.Context, ref string) (target string, 
 	}
 	local, err := h.Engine.Network(ctx, ref)
 	switch {
+	case err == nil && local.Labels[netopt.Network] == "" && local.Name != ref:
+		return ref, h.mayBeSwarmName(ctx, ref, engine.Names(local, ref))
 	case err == nil && local.Labels[netopt.Network] == "":
 		return "", false
 	case err == nil && local.Name != ref: // managers look up names themselves, because the engine may still have a removed network with this name
@@ -43,11 +47,26 @@ func (h *Handlers) swarmTarget(ctx context.Context, ref string) (target string, 
 	return ref, true
 }
 
+// mayBeSwarmName reports whether ref, which begins the ID of an engine's network, may be the name of a network of the swarm. The name wins
+// then. For an ID as in Docker's lists, it does not wait for managers.
+func (h *Handlers) mayBeSwarmName(ctx context.Context, ref string, listed bool) bool {
+	find := member.Network
+	if listed {
+		find = member.KnownNetwork
+	}
+	if _, manager := h.Node.Manager(); !manager {
+		return !listed
+	}
+	n, _ := find(ctx, h.Node, ref)
+	return n != nil && n.Spec.Name == ref
+}
+
 // anyInEngine reports whether the engine has one of the networks as a network of the swarm. If the managers do not
 // know such a network, it has been removed and must not get new containers.
 func (h *Handlers) anyInEngine(ctx context.Context, refs []string) bool {
 	return slices.ContainsFunc(refs, func(ref string) bool {
-		local, err := h.Engine.Network(ctx, ref)
+		var local network.Inspect // as the engine would find it, also by the beginning of its own ID
+		err := h.Engine.Get(ctx, "/networks/"+url.PathEscape(ref), &local)
 		return err == nil && local.Labels[netopt.Network] != ""
 	})
 }
@@ -57,10 +76,16 @@ func (h *Handlers) anyInEngine(ctx context.Context, refs []string) bool {
 // inspection, and it is then the ID in the swarm.
 func networkOf(name string, endpoint wire.Object) (string, error) {
 	var id string
-	if err := endpoint.Field("NetworkID", &id); err != nil || id == "" || name == network.NetworkDefault || spec.Predefined[name] {
-		return name, err
+	err := endpoint.Field("NetworkID", &id)
+	return networkRef(name, id), err
+}
+
+// networkRef is networkOf for the ID in an endpoint's settings, which may be "".
+func networkRef(name, id string) string {
+	if id == "" || name == network.NetworkDefault || spec.Predefined[name] {
+		return name
 	}
-	return id, nil
+	return id
 }
 
 func attachTo(target string, endpoint wire.Object) (to protocol.AttachTo, err error) {
@@ -102,12 +127,16 @@ func (h *Handlers) localName(ctx context.Context, ref string) (string, bool) {
 	if !member.InSwarm(h.Node.Status().State) {
 		return "", false
 	}
-	if local, err := h.Engine.Network(ctx, ref); err == nil {
+	local, err := h.Engine.Network(ctx, ref)
+	if err == nil && engine.Names(local, ref) {
 		return local.Name, local.Labels[netopt.Network] != ""
 	}
-	if n, err := member.Network(ctx, h.Node, ref); err == nil && n != nil {
+	if n, _ := member.Network(ctx, h.Node, ref); n != nil && (err != nil || n.Spec.Name == ref) {
 		return h.Engine.LocalNetworkName(ctx, n.ID, n.Spec.Name), true
 	}
-	local, err := h.Engine.Network(ctx, h.Engine.LocalNetworkID(ctx, ref))
+	if err == nil {
+		return local.Name, false
+	}
+	local, err = h.Engine.Network(ctx, h.Engine.LocalNetworkID(ctx, ref))
 	return local.Name, err == nil && local.Labels[netopt.Network] != ""
 }

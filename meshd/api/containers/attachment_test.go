@@ -122,7 +122,7 @@ func TestConnect(t *testing.T) {
 	r.Do("POST", "/networks/att/connect", `{"Container":"host"}`).Want(403, "sharing network namespace")
 	r.Do("POST", "/networks/att/connect", `{"Container":"none"}`).Want(403, "private (none) mode")
 	r.Do("POST", "/networks/att/connect", `{"Container":"gone"}`).Want(404, "")
-	r.Do("POST", "/networks/att/connect", `{`).Want(400, "invalid JSON")
+	r.Do("POST", "/networks/att/connect", `{"Container":"free"} {`).Want(400, "invalid JSON")
 	if len(r.Node.Attached) != 2 {
 		t.Errorf("unnecessary requests to the managers: %v", r.Node.Attached[2:])
 	}

@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/containerd/errdefs"
+
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -20,9 +22,30 @@ func (h *Handlers) networkConnect(w http.ResponseWriter, r *http.Request) error 
 	if !member.InSwarm(h.Node.Status().State) {
 		return h.Engine.Forward(w, r)
 	}
-	body, err := wire.ReadBody(w, r)
+	body, err := wire.PeekBody(w, r)
 	if err != nil {
 		return err
+	}
+	var sent struct {
+		Container      string
+		EndpointConfig *struct{ NetworkID string } // as in the engine, a later null removes it
+	}
+	if !wire.DecodeLikeEngine(body, &sent) {
+		return h.Engine.Forward(w, r)
+	}
+	onEngine := func() error {
+		if err := h.checkUnfiltered(r.Context(), sent.Container); err != nil {
+			return err
+		}
+		return h.forwardNetworkChange(w, r, sent.Container)
+	}
+	ref := r.PathValue("id")
+	if sent.EndpointConfig != nil {
+		ref = networkRef(ref, sent.EndpointConfig.NetworkID)
+	}
+	target, inSwarm := h.swarmTarget(r.Context(), ref)
+	if !inSwarm || sent.Container == "" {
+		return onEngine()
 	}
 	var req struct {
 		Container      string
@@ -30,17 +53,6 @@ func (h *Handlers) networkConnect(w http.ResponseWriter, r *http.Request) error 
 	}
 	if err := json.Unmarshal(body, &req); err != nil {
 		return fault.Invalid("invalid JSON: %v", err)
-	}
-	ref, err := networkOf(r.PathValue("id"), req.EndpointConfig)
-	if err != nil {
-		return err
-	}
-	target, inSwarm := h.swarmTarget(r.Context(), ref)
-	if !inSwarm {
-		if err := h.checkUnfiltered(r.Context(), req.Container); err != nil {
-			return err
-		}
-		return h.forwardNetworkChange(w, wire.WithBody(r, body), req.Container)
 	}
 	var c containerState
 	if err := h.Engine.Get(r.Context(), "/containers/"+url.PathEscape(req.Container)+"/json", &c); err != nil {
@@ -59,6 +71,9 @@ func (h *Handlers) networkConnect(w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	plan, err := h.attach(r.Context(), attachReq)
+	if errdefs.IsNotFound(err) && !h.anyInEngine(r.Context(), []string{ref}) {
+		return onEngine() // it returns an error, or has a network whose ID begins so
+	}
 	if err != nil {
 		return err
 	}
@@ -124,17 +139,20 @@ func (h *Handlers) networkDisconnect(w http.ResponseWriter, r *http.Request) err
 	if !member.InSwarm(h.Node.Status().State) {
 		return h.Engine.Forward(w, r)
 	}
-	body, err := wire.ReadBody(w, r)
+	body, err := wire.PeekBody(w, r)
 	if err != nil {
 		return err
 	}
 	var req struct{ Container string }
-	if err := json.Unmarshal(body, &req); err != nil {
-		return fault.Invalid("invalid JSON: %v", err)
+	if !wire.DecodeLikeEngine(body, &req) {
+		return h.Engine.Forward(w, r)
 	}
 	name, inSwarm := h.localName(r.Context(), r.PathValue("id"))
 	if !inSwarm {
-		return h.forwardNetworkChange(w, wire.WithBody(r, body), req.Container)
+		return h.forwardNetworkChange(w, r, req.Container)
+	}
+	if err := json.Unmarshal(body, &req); err != nil {
+		return fault.Invalid("invalid JSON: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), attachTimeout)
 	defer cancel()

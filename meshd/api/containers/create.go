@@ -25,7 +25,7 @@ var multipleNetworks = wire.V(1, 44)
 
 // create creates a container, which can be on networks of the swarm. It also translates the request for older engines.
 func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
-	body, err := wire.ReadBody(w, r)
+	body, err := wire.PeekBody(w, r)
 	if err != nil {
 		return err
 	}
@@ -37,13 +37,14 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	older := err == nil && versioned && !v.Less(multipleNetworks) && high.Less(multipleNetworks)
 	if older {
 		body = moveMAC(body)
+		r = wire.WithBody(r, body)
 	}
 	c, err := readCreateRequest(body)
-	if err != nil {
+	if err != nil && h.concernsSwarm(r.Context(), body) {
 		return err
 	}
-	if c.spec == nil { // the body is null, and the engine returns an error
-		return h.Engine.Forward(w, wire.WithBody(r, body))
+	if err != nil || c.spec == nil {
+		return h.Engine.Forward(w, r)
 	}
 	if err := netpolicy.CheckLabels(c.labels); err != nil {
 		return err
@@ -57,13 +58,25 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if len(plan.Local) > 0 {
-		body = c.encode()
+		r = wire.WithBody(r, c.encode())
 	}
 	if len(names) == 0 && (!older || len(c.endpoints) < 2) {
 		if len(c.warnings) > 0 {
 			return h.createAndConnect(w, r, c, nil)
 		}
-		return h.Engine.Forward(w, wire.WithBody(r, body))
+		return h.Engine.Forward(w, r)
+	}
+	if len(names) > 0 { // also beside a network of the engine, from which the container may be disconnected later
+		bindings, err := h.openBindings(r.Context(), c)
+		if bindings != nil {
+			h.choosing.Lock()
+			defer h.choosing.Unlock()
+			err = h.choosePorts(r.Context(), bindings)
+			c.host.Set("PortBindings", bindings)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	if len(plan.Resolvers) > 0 && len(c.dns) == 0 && len(c.allNetworks()) == len(names) {
 		c.host.Set("Dns", plan.Resolvers[:1])
@@ -73,6 +86,30 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	}
 	later := c.rewrite(names, plan)
 	return h.createAndConnect(w, r, c, later)
+}
+
+// concernsSwarm reports whether the engine might accept a body that readCreateRequest refuses, such as one with a field twice, and would
+// then pass over a network of the swarm or a policy.
+func (h *Handlers) concernsSwarm(ctx context.Context, body []byte) bool {
+	var sent struct {
+		Labels           map[string]string
+		HostConfig       struct{ NetworkMode string }
+		NetworkingConfig struct {
+			EndpointsConfig map[string]struct{ NetworkID string }
+		}
+	}
+	if !wire.DecodeLikeEngine(body, &sent) {
+		return false
+	}
+	c := createRequest{mode: sent.HostConfig.NetworkMode, endpoints: map[string]wire.Object{}}
+	for name, endpoint := range sent.NetworkingConfig.EndpointsConfig {
+		c.endpoints[name], c.endpoints[endpoint.NetworkID] = nil, nil
+	}
+	refs := c.networks()
+	return label.OfPolicy(sent.Labels) != nil || len(refs) > protocol.MaxAttachedNetworks || slices.ContainsFunc(refs, func(ref string) bool {
+		_, inSwarm := h.swarmTarget(ctx, ref)
+		return inSwarm
+	})
 }
 
 // createAndConnect creates a container and then connects it to the networks in later. If this fails, it removes the
@@ -137,7 +174,7 @@ func (h *Handlers) attachNetworks(ctx context.Context, c *createRequest, contain
 	req.Beside = len(c.dns) > 0 || len(names) < len(c.networks())
 	allocated, err := h.attach(ctx, req)
 	if errdefs.IsNotFound(err) && !h.anyInEngine(ctx, names) {
-		return nil, plan, nil // the network does not exist, and the engine returns an error
+		return nil, plan, nil // the engine returns an error, or has a network whose ID begins so
 	}
 	if err != nil {
 		return nil, plan, err

@@ -64,16 +64,16 @@ func TestAmbiguousBodiesAreRejected(t *testing.T) {
 	for _, c := range []struct{ path, body string }{
 		{"/containers/create", `{"HostConfig":{"NetworkMode":"att"},"HostConfig":{"Memory":5}}`},
 		{"/containers/create", `{"HostConfig":{"NetworkMode":"att"},"hostConfig":{"Memory":5}}`},
-		{"/containers/create", `{"HostConfig":{"NetworkMode":"att","networkMode":"mine"}}`},
+		{"/containers/create", `{"HostConfig":{"NetworkMode":"mine","networkMode":"att"}}`},
+		{"/containers/create", `{"Labels":{"mesh.policy":"web"},"HostConfig":{},"HostConfig":{}}`},
 		{"/containers/create", `{"HostConfig":{"NetworkMode":"att","Dns":5}}`},
 		{"/containers/create", `{"HostConfig":{"NetworkMode":"att"}} {}`},
-		{"/containers/create", `["HostConfig"]`},
 		{"/networks/att/connect", `{"Container":"c1","EndpointConfig":{"DriverOpts":{},"driveropts":{}}}`},
 		{"/networks/ingress/disconnect", `{"Container":"c1"} {}`},
-		{"/volumes/create", `{"ClusterVolumeSpec":{}} {}`},
 	} {
 		r.Do("POST", c.path, c.body).Want(http.StatusBadRequest, "invalid JSON")
 	}
+	r.Do("POST", "/volumes/create", `{"ClusterVolumeSpec":{}} {}`).Want(http.StatusNotImplemented, "cluster volumes")
 	if got := r.Engine.Bodies; len(got) > 0 {
 		t.Errorf("the engine got %q", got)
 	}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"sync"
 
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -17,6 +18,8 @@ import (
 type Handlers struct {
 	Config
 	ports portCache
+	// choosing is held from the choice of free ports until the engine has their container.
+	choosing sync.Mutex
 }
 
 // Config configures Handlers.

@@ -38,14 +38,16 @@ func (h *Handlers) list(w http.ResponseWriter, r *http.Request) error {
 	if !member.InSwarm(h.Node.Status().State) {
 		return h.Engine.Forward(w, r)
 	}
-	f, err := wire.DecodeFilters(r.URL.Query().Get("filters"))
-	if err != nil {
+	raw := r.URL.Query().Get("filters")
+	f, err := wire.DecodeFilters(raw)
+	if err != nil || !wire.EngineReadsFilters(raw) {
 		return h.Engine.Forward(w, r) // the engine returns an error
 	}
 	networks, err := h.Engine.MeshNetworks(r.Context())
 	if err != nil {
 		return err
 	}
+	sent := f.Encode()
 	for engineID, n := range networks {
 		for i, want := range f["network"] {
 			if want == n.ID || want == n.Name() {
@@ -66,7 +68,10 @@ func (h *Handlers) list(w http.ResponseWriter, r *http.Request) error {
 	} else {
 		q.Del("filters")
 	}
-	status, header, body, err := h.Engine.Fetch(wire.WithQuery(r, q))
+	if f.Encode() != sent {
+		r = wire.WithQuery(r, q)
+	}
+	status, header, body, err := h.Engine.Fetch(r)
 	var items []json.RawMessage
 	if err != nil || status != http.StatusOK || json.Unmarshal(body, &items) != nil {
 		return writeResult(w, status, header, body, err)

@@ -21,7 +21,7 @@ func TestContainersHaveSwarmNetworkIDs(t *testing.T) {
 		list.Want(200, `"SizeRw":12345678901234567`)
 		r.Do("GET", "/containers/c1/json", nil).Want(200, `{"Id":"c1","Config":{"Labels":{"x":"\"NetworkID\":\"localingressid\""}},"NetworkSettings":{"Networks":{"ingress":{"NetworkID":"ingressid"}}}}`)
 		r.Do("GET", "/containers/nope/json", nil).Want(404, "page not found")
-		filters := "?filters=" + url.QueryEscape(`{"network":{"ingressid":true,"bridge":true},"label":["x"]}`)
+		filters := "?filters=" + url.QueryEscape(`{"network":{"ingressid":true,"bridge":true},"label":{"x":true}}`)
 		a := r.Do("GET", "/containers/json"+filters, nil).Want(200, "localingressid")
 		if strings.Contains(string(a.Body), `{\"ingressid`) {
 			t.Errorf("the engine got an ID of the swarm: %s", a.Body)

@@ -15,12 +15,13 @@ var (
 	withoutIPv4 = newOption{name: "EnableIPv4=false", since: wire.V(1, 48)}
 )
 
-// NetworkForEngine translates the body of a request to create a network of the engine for an older engine.
+// NetworkForEngine translates the body of a request to create a network of the engine for an older engine. It returns nil if the
+// body needs no change.
 func (e *Engine) NetworkForEngine(r *http.Request, body []byte) ([]byte, error) {
 	var spec wire.Object
 	var v4 *bool
 	if json.Unmarshal(body, &spec) != nil || spec == nil || spec.Field("EnableIPv4", &v4) != nil {
-		return body, nil // the engine returns an error
+		return nil, nil // the engine returns an error
 	}
 	older, err := e.olderThan(r, withoutIPv4.since)
 	if err != nil {
@@ -30,7 +31,7 @@ func (e *Engine) NetworkForEngine(r *http.Request, body []byte) ([]byte, error) 
 		return nil, unsupported(withoutIPv4)
 	}
 	if older, err = e.olderThan(r, uniqueNetworks); err != nil || !older {
-		return body, err
+		return nil, err
 	}
 	spec.Set("CheckDuplicate", true)
 	return json.Marshal(spec)

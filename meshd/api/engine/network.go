@@ -101,13 +101,22 @@ func (e *Engine) InDockerSwarm(ctx context.Context) bool {
 }
 
 // Network returns a network of the engine. If there is none, the error is a fault.Error with status 404. Networks of a Docker swarm are
-// only found by their full IDs.
+// only found by their full IDs. Clients do not see the engine's IDs of meshd's networks, so a name that begins one means nothing.
 func (e *Engine) Network(ctx context.Context, ref string) (n network.Inspect, err error) {
 	if err := e.Get(ctx, "/networks/"+url.PathEscape(ref), &n); err != nil {
 		return network.Inspect{}, err
 	}
-	if n.Scope == ScopeSwarm && n.ID != ref {
+	if n.Scope == ScopeSwarm && n.ID != ref || n.Labels[netopt.Network] != "" && !Names(n, ref) {
 		return network.Inspect{}, fault.NotFound("network", ref)
 	}
 	return n, nil
+}
+
+// ShortID is the length of IDs in Docker's lists.
+const ShortID = 12
+
+// Names reports whether ref is the name of a network, or its ID in the long or the short form. Any other beginning of the ID could be
+// meant as the name of another network.
+func Names(n network.Inspect, ref string) bool {
+	return n.Name == ref || n.ID == ref || len(ref) >= ShortID && strings.HasPrefix(n.ID, ref)
 }

@@ -21,18 +21,15 @@ var errClusterVolume = fault.New(http.StatusNotImplemented, "cluster volumes (CS
 
 // volumeCreate forwards the request to the engine unless it is for a cluster volume.
 func (e *Engine) volumeCreate(w http.ResponseWriter, r *http.Request) error {
-	body, err := wire.ReadBody(w, r)
+	body, err := wire.PeekBody(w, r)
 	if err != nil {
 		return err
 	}
 	var spec struct{ ClusterVolumeSpec *json.RawMessage }
-	if err := json.Unmarshal(body, &spec); err != nil {
-		return fault.Invalid("invalid JSON: %v", err)
-	}
-	if spec.ClusterVolumeSpec != nil {
+	if wire.DecodeLikeEngine(body, &spec) && spec.ClusterVolumeSpec != nil {
 		return errClusterVolume
 	}
-	return e.Forward(w, wire.WithBody(r, body))
+	return e.Forward(w, r)
 }
 
 // Custodian knows which volumes of this node have data of the cluster.

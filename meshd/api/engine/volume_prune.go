@@ -1,7 +1,9 @@
 package engine
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"net/http"
 	"net/url"
 	"slices"
@@ -23,21 +25,15 @@ var anonymousPrune = wire.V(1, 42)
 const anonymousLabel = "com.docker.volume.anonymous"
 
 // volumePrune spares the data of the cluster. On older engines, it keeps all named volumes if the client's version of the API does so.
-func (e *Engine) volumePrune(w http.ResponseWriter, r *http.Request) error {
+func (e *Engine) volumePrune(w http.ResponseWriter, r *http.Request, f wire.Filters) error {
 	older, err := e.olderThan(r, anonymousPrune)
 	if err != nil {
 		return err
 	}
-	f, err := pruneFilters(w, r)
-	if err != nil {
-		return err
-	}
-	if err := f.CheckKeys("all", "label", "label!"); err != nil {
-		return err
-	}
 	all, err := includesNamed(f)
+	err = cmp.Or(f.CheckKeys("all", "label", "label!"), err)
 	if err != nil {
-		return err
+		return e.refusePrune(w, r, f, err)
 	}
 	if v, versioned := wire.RequestVersion(r.Context()); versioned && v.Less(anonymousPrune) {
 		all = true
@@ -50,10 +46,20 @@ func (e *Engine) volumePrune(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if !spared && (all || !older) {
-		return e.forwardPrune(w, r, f)
+		return e.Forward(w, WithFilters(r, f))
 	}
 	wire.Reply(w, http.StatusOK, e.removeUnused(r.Context(), names))
 	return nil
+}
+
+// refusePrune responds to a prune whose filters meshd cannot apply. The client gets the engine's error if it has one, and otherwise why.
+func (e *Engine) refusePrune(w http.ResponseWriter, r *http.Request, f wire.Filters, why error) error {
+	f["label"] = append(f["label"], rand.Text()) // so that an engine which knows the filters removes nothing
+	status, header, body, err := e.Fetch(WithFilters(r, f))
+	if err != nil || status == http.StatusOK {
+		return why
+	}
+	return WriteResponse(w, status, header, body)
 }
 
 // includesNamed returns the value of the filter "all", which is a boolean.

@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/scope"
 	"github.com/meshd/meshd/meshd/api/fault"
@@ -23,6 +25,8 @@ const (
 	ManagerTimeout = 30 * time.Second
 	// barrierTimeout limits how long a request waits until this manager's store is up to date.
 	barrierTimeout = 10 * time.Second
+	// electionTime is more than an election usually takes.
+	electionTime = 5 * time.Second
 )
 
 // ManagerHandler handles a request that needs the control plane.
@@ -73,6 +77,17 @@ func Barrier(ctx context.Context, c Control) error {
 		return err
 	}
 	return fault.NoLeader(err)
+}
+
+// CatchUp is Barrier for requests that also concern the engine, and so must work without a quorum. It waits out an election, but returns
+// an error at once if there has been no leader for longer.
+func CatchUp(ctx context.Context, c Control) error {
+	for c.Leaderless() > 0 {
+		if c.Leaderless() > electionTime || !tick.Sleep(ctx, 50*time.Millisecond) {
+			return fault.NoLeader(fmt.Errorf("none for %v", c.Leaderless().Round(time.Second)))
+		}
+	}
+	return Barrier(ctx, c)
 }
 
 type controlKey struct{}
@@ -171,15 +186,26 @@ func WorkerError(n Node) error {
 	return fault.New(http.StatusServiceUnavailable, "%s Managers: %s.", textWorker, strings.Join(managers, ", "))
 }
 
-// Network returns the network of the swarm with the given name or ID. It returns nil on workers and if the
-// swarm has no such network.
+// Network returns the network of the swarm with the given name or ID. It returns nil on workers and if the swarm has no such network.
+// Without a quorum, it returns the network that this manager last knew, or else the error.
 func Network(ctx context.Context, node Node, ref string) (*store.Network, error) {
 	c, ok := ManagerOf(ctx, node)
 	if !ok {
 		return nil, nil
 	}
-	if err := Barrier(ctx, c); err != nil {
-		return nil, err
+	stale := CatchUp(ctx, c)
+	n, err := KnownNetwork(ctx, node, ref)
+	if n == nil && err == nil {
+		return nil, stale
+	}
+	return n, err
+}
+
+// KnownNetwork is like Network, but does not wait for the latest changes.
+func KnownNetwork(ctx context.Context, node Node, ref string) (*store.Network, error) {
+	c, ok := ManagerOf(ctx, node)
+	if !ok {
+		return nil, nil
 	}
 	var found *store.Network
 	err := lookup.View(c.Store(), func(v *store.View) (err error) {

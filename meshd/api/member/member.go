@@ -6,6 +6,7 @@ package member
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -70,6 +71,8 @@ type Control interface {
 	Barrier(ctx context.Context) error
 	// Leader returns the raft leader, or empty strings if there is none.
 	Leader() (nodeID, addr string)
+	// Leaderless returns for how long this manager has had no leader, or zero if it has one.
+	Leaderless() time.Duration
 	// Without returns which managers would be left if the given one was removed.
 	Without(ctx context.Context, id string) (consensus.Rest, error)
 	// Probe returns which managers answer this one now. It needs no leader.

@@ -35,7 +35,8 @@ func TestBesideDockerSwarm(t *testing.T) {
 	}
 	r.Engine.Reset()
 	r.Do("POST", "/networks/prune", nil).Want(200, "shop")
-	if seen := r.Engine.Requests(); !slices.Contains(seen, "POST /networks/prune?filters="+url.QueryEscape(`{"label":{"mesh.network":true},"label!":{"mesh.network":true}}`)) {
+	const nothing = `{"label":{"mesh.network":true},"label!":{"mesh.network":true}}`
+	if seen := r.Engine.Requests(); !slices.Contains(seen, "POST /v1.41/networks/prune?filters="+url.QueryEscape(nothing)) {
 		t.Errorf("the engine may prune networks of the Docker swarm: %q", seen)
 	}
 	r.Engine.Reset()

@@ -3,11 +3,11 @@ package networks
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/network"
@@ -30,46 +30,43 @@ import (
 
 // create creates networks of the swarm, and forwards requests for other networks to the engine.
 func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
-	body, err := wire.ReadBody(w, r)
+	body, err := wire.PeekBody(w, r)
 	if err != nil {
 		return err
 	}
 	var kind struct{ Name, Driver, Scope string }
-	if err := json.Unmarshal(body, &kind); err != nil {
-		return fault.Invalid("invalid JSON: %v", err)
-	}
-	if u := access.UserOf(r.Context()); u.Restricted() && kind.Driver != store.DriverOverlay {
+	readable := wire.DecodeLikeEngine(body, &kind)
+	switch u := access.UserOf(r.Context()); {
+	case !readable && !u.Restricted() && !member.InDeploy(r.Context()):
+		return h.Engine.Forward(w, r)
+	case readable && u.Restricted() && kind.Driver != store.DriverOverlay:
 		return u.Refusal("a network without the driver overlay", access.Admin, nil)
-	}
-	if kind.Driver == store.DriverOverlay || kind.Scope == "swarm" {
-		var req network.CreateRequest
-		if err := json.Unmarshal(body, &req); err != nil {
-			return fault.Invalid("invalid network: %v", err)
+	case readable && kind.Driver != store.DriverOverlay && kind.Scope != "swarm":
+		if kind.Driver == engine.DriverMesh {
+			return fault.Invalid("driver %s is reserved for meshd; use the driver overlay", engine.DriverMesh)
 		}
-		create := h.overlayCreate
-		if req.Driver != store.DriverOverlay {
-			create = h.localCreate
-		}
-		return member.OnManager(h.Node, func(w http.ResponseWriter, r *http.Request, c member.Control) error { return create(w, r, c, req) })(w, r)
+		return h.engineCreate(w, r, kind.Name, body)
 	}
-	if kind.Driver == engine.DriverMesh {
-		return fault.Invalid("driver %s is reserved for meshd; use the driver overlay", engine.DriverMesh)
+	var req struct {
+		network.CreateRequest
+		CheckDuplicate bool // older clients ask for what is always done
 	}
-	if n, err := member.Network(r.Context(), h.Node, kind.Name); err == nil && nameOf(n) == kind.Name && n != nil {
-		return nameTaken(kind.Name)
-	}
-	if c, ok := member.ManagerOf(r.Context(), h.Node); ok && c.Store().IsDraft() { // the engine would create it for real
-		return fault.New(http.StatusForbidden, "The network %s cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver.", kind.Name)
-	}
-	if _, manager := h.Node.Manager(); manager { // the tasks on a removed network of this name may still be stopping
-		if old, err := h.Engine.Network(r.Context(), kind.Name); err == nil && old.Name == kind.Name && old.Labels[netopt.Network] != "" {
-			h.awaitPruned(r.Context(), old.Labels[netopt.Network], 6*pruneTimeout)
-		}
-	}
-	if body, err = h.Engine.NetworkForEngine(r, body); err != nil {
+	if err := wire.DecodeBody(w, r, &req); err != nil {
 		return err
 	}
-	return h.Engine.Forward(w, wire.WithBody(r, body))
+	create := h.overlayCreate
+	if req.Driver != store.DriverOverlay {
+		create = h.localCreate
+	}
+	return member.OnManager(h.Node, func(w http.ResponseWriter, r *http.Request, c member.Control) error {
+		return create(w, r, c, req.CreateRequest)
+	})(w, r)
+}
+
+// replyCreated sends the response for a new network of the swarm, with all its warnings.
+func replyCreated(w http.ResponseWriter, n *store.Network, warning string) {
+	all := append(wire.Warnings(w), spec.NetworkWarning(n, warning))
+	wire.Reply(w, http.StatusCreated, network.CreateResponse{ID: n.ID, Warning: strings.TrimSuffix(strings.Join(all, "; "), "; ")})
 }
 
 // overlayCreate creates an overlay network and waits until the allocator has assigned a subnet.
@@ -131,16 +128,15 @@ func (h *Handlers) overlayCreate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
-	out := network.CreateResponse{ID: n.ID, Warning: spec.IgnoredOptions(req)}
+	warning := spec.IgnoredOptions(req)
 	ready, reason := awaitAllocation(r.Context(), c.Store(), n.ID)
 	if reason != "" {
 		return removeUnallocated(r.Context(), c, n.ID, reason)
 	}
 	if !ready {
-		out.Warning = "the network has no subnet yet; tasks on it wait until the leader has assigned one"
+		warning = "the network has no subnet yet; tasks on it wait until the leader has assigned one"
 	}
-	out.Warning = spec.NetworkWarning(n, out.Warning)
-	wire.Reply(w, http.StatusCreated, out)
+	replyCreated(w, n, warning)
 	return nil
 }
 
@@ -178,6 +174,15 @@ func removeUnallocated(ctx context.Context, c member.Control, id, reason string)
 
 func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 	ref := r.PathValue("id")
+	if !access.UserOf(r.Context()).Restricted() && !member.InDeploy(r.Context()) {
+		engines, err := h.isEngines(r.Context(), ref)
+		if err != nil {
+			return err
+		}
+		if engines {
+			return h.Engine.Forward(w, r)
+		}
+	}
 	n, err := member.Network(r.Context(), h.Node, ref)
 	if n == nil { // "meshctl compose down" repeats its request when the tasks are gone
 		h.awaitPruned(r.Context(), ref, pruneTimeout)
@@ -194,14 +199,14 @@ func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 		}
 		switch {
 		case n != nil:
-		case err != nil && (localErr != nil || mesh):
+		case isAmbiguous(err), err != nil && mesh:
 			return err
 		case mesh && !manager:
 			return member.WorkerError(h.Node)
 		case mesh: // already removed; the engine keeps it until its last container has been removed
 			return fault.NotFound("network", ref)
 		case localErr != nil && fault.Of(localErr).Status == http.StatusNotFound:
-			return localErr // the engine may have a network of a Docker swarm with this name, and would remove that
+			return cmp.Or(wire.CheckQuery(r), localErr) // the engine might remove a network of a Docker swarm that has this name
 		default:
 			return h.Engine.Forward(w, r)
 		}

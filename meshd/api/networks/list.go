@@ -1,7 +1,9 @@
 package networks
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"maps"
 	"net/http"
 	"net/netip"
@@ -34,7 +36,7 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 	ref, scope := r.PathValue("id"), r.URL.Query().Get("scope")
 	verbose, err := wire.ParseBool(r, "verbose")
 	if err != nil {
-		return err
+		return cmp.Or(wire.CheckQuery(r), err)
 	}
 	if scope == "swarm" && spec.Predefined[ref] {
 		wire.Reply(w, http.StatusOK, view.PredefinedNetwork(ref))
@@ -47,9 +49,18 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 	if scope != "" && scope != "swarm" {
 		return h.Engine.Forward(w, r)
 	}
+	if scope == "" {
+		engines, err := h.isEngines(r.Context(), ref)
+		if err != nil {
+			return err
+		}
+		if engines {
+			return h.Engine.Forward(w, r)
+		}
+	}
 	n, storeErr := member.Network(r.Context(), h.Node, ref)
-	if storeErr != nil && fault.Of(storeErr).Status == http.StatusBadRequest {
-		return storeErr // ambiguous
+	if isAmbiguous(storeErr) {
+		return storeErr
 	}
 	localRef := ref
 	if n != nil {
@@ -96,12 +107,12 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 		wire.Reply(w, http.StatusOK, local)
 	case err == nil && scope == "":
 		return h.Engine.Forward(w, r)
-	case storeErr != nil:
+	case storeErr != nil && scope == "swarm": // otherwise "not found" lets Compose go on to create a bridge network
 		return storeErr
 	case scope == "swarm":
 		return fault.NotFound("network", ref)
 	default:
-		return err
+		return cmp.Or(wire.CheckQuery(r), err)
 	}
 	return nil
 }
@@ -143,58 +154,62 @@ func (h *Handlers) visibleContainers(ctx context.Context, n network.Network, all
 	return all
 }
 
-func nameOf(n *store.Network) string {
-	if n == nil {
-		return ""
-	}
-	return n.Spec.Name
-}
-
 // list returns the networks of the swarm, followed by those of the engine.
 func (h *Handlers) list(w http.ResponseWriter, r *http.Request) error {
-	f, err := wire.DecodeFilters(r.URL.Query().Get("filters"))
+	if !access.UserOf(r.Context()).Covers("") {
+		out, err := h.listSwarm(r)
+		if err == nil {
+			wire.ReplyList(w, out)
+		}
+		return err
+	}
+	var local []json.RawMessage
+	status, header, body, err := h.Engine.Fetch(engine.Vetted(r))
+	if _, manager := h.Node.Manager(); err != nil && !manager {
+		return err
+	}
+	if err == nil && (status != http.StatusOK || json.Unmarshal(body, &local) != nil) {
+		return engine.WriteResponse(w, status, header, body)
+	}
+	out, err := h.listSwarm(r)
 	if err != nil {
 		return err
 	}
-	out := []any{}
+	for _, item := range local {
+		var n struct {
+			Driver, Scope string
+			Labels        map[string]string
+		}
+		_ = json.Unmarshal(item, &n) // the engine has sent valid JSON
+		if _, mesh := n.Labels[netopt.Network]; !mesh && n.Driver != engine.DriverMesh && n.Scope != engine.ScopeSwarm {
+			out = append(out, item)
+		}
+	}
+	wire.ReplyList(w, out)
+	return nil
+}
+
+// listSwarm returns the networks of the swarm that match the filters of a request.
+func (h *Handlers) listSwarm(r *http.Request) (out []any, err error) {
+	f, err := wire.DecodeFilters(r.URL.Query().Get("filters"))
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), member.ManagerTimeout) // matching a regular expression may take long
 	defer cancel()
 	patterns, err := f.Patterns("name")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := h.eachSwarmNetwork(ctx, func(n network.Network, used bool) {
+	err = h.eachSwarmNetwork(ctx, func(n network.Network, used bool) {
 		if ctx.Err() == nil && matchNetwork(f, patterns, n, used) {
 			out = append(out, n)
 		}
-	}); err != nil {
-		return err
+	})
+	if err == nil && ctx.Err() != nil {
+		err = fault.New(http.StatusServiceUnavailable, "could not apply the filter to all networks within %v", member.ManagerTimeout)
 	}
-	if ctx.Err() != nil {
-		return fault.New(http.StatusServiceUnavailable, "could not apply the filter to all networks within %v", member.ManagerTimeout)
-	}
-	if !access.UserOf(ctx).Covers("") {
-		wire.ReplyList(w, out)
-		return nil
-	}
-	var local []map[string]any
-	query := ""
-	if q := r.URL.Query().Get("filters"); q != "" {
-		query = "?filters=" + url.QueryEscape(q)
-	}
-	err = h.Engine.Get(r.Context(), h.Engine.VersionPrefix(r.Context())+"/networks"+query, &local)
-	if _, manager := h.Node.Manager(); err != nil && (!manager || fault.Of(err).Status != http.StatusServiceUnavailable) {
-		return err
-	}
-	for _, n := range local {
-		labels, _ := n["Labels"].(map[string]any)
-		if _, mesh := labels[netopt.Network]; mesh || n["Driver"] == engine.DriverMesh || n["Scope"] == engine.ScopeSwarm {
-			continue
-		}
-		out = append(out, n)
-	}
-	wire.ReplyList(w, out)
-	return nil
+	return out, err
 }
 
 // eachSwarmNetwork calls fn for each network of the swarm. On workers, these are only the networks that the engine has. used
@@ -202,7 +217,7 @@ func (h *Handlers) list(w http.ResponseWriter, r *http.Request) error {
 func (h *Handlers) eachSwarmNetwork(ctx context.Context, fn func(n network.Network, used bool)) error {
 	c, ok := member.ManagerOf(ctx, h.Node)
 	if ok {
-		if err := member.Barrier(ctx, c); err != nil {
+		if err := member.CatchUp(ctx, c); err != nil {
 			// Without a quorum, the list may be outdated, but it still contains the engine's networks.
 			h.Log.Warn("list of networks may be outdated", "error", err)
 		}

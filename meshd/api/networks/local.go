@@ -8,7 +8,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
-	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
@@ -53,11 +52,11 @@ func (h *Handlers) localCreate(w http.ResponseWriter, r *http.Request, c member.
 	if err != nil {
 		return err
 	}
-	out := network.CreateResponse{ID: n.ID}
+	var warning string
 	if req.Driver != network.NetworkBridge && n.Spec.IPAMOptions != nil {
-		out.Warning = "each node allocates addresses of the subnet independently, so tasks on different nodes may get the same address; see --config-from"
+		warning = "each node allocates addresses of the subnet independently, so tasks on different nodes may get the same address; " +
+			"see --config-from"
 	}
-	out.Warning = spec.NetworkWarning(n, out.Warning)
-	wire.Reply(w, http.StatusCreated, out)
+	replyCreated(w, n, warning)
 	return nil
 }

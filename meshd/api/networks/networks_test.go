@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
+	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/attach/netopt"
@@ -76,7 +77,7 @@ func TestNetworkCreate(t *testing.T) {
 		{sub6("x", "::ffff:10.9.0.0/120"), 400, "cannot be a subnet"},
 		{`{"Name":"x","Driver":"overlay","EnableIPv4":false,"EnableIPv6":true,"IPAM":{"Config":[{"Subnet":"10.9.0.0/24"}]}}`, 400, "is not enabled"},
 		{`{"Name":"x","Driver":"meshd"}`, 400, "overlay"},
-		{`{`, 400, "invalid JSON"},
+		{`{"Name":"x","Driver":"overlay"} {`, 400, "invalid JSON"},
 		{sub("x", "10.7.0.128/25"), 400, "10.7.0.128/25 overlaps 10.7.0.0/24 of network own"},
 		{sub("x", "10.0.0.0/8"), 400, "Pool overlaps"},
 		{sub("x", "10.255.3.0/24"), 400, "of network ingress"},
@@ -159,10 +160,11 @@ func TestNetworkListAndProxy(t *testing.T) {
 	if got := apitest.Decode[network.PruneReport](r.Do("POST", "/networks/prune", nil).Want(200, "")); !slices.Equal(got.NetworksDeleted, []string{"mine", "ov"}) {
 		t.Errorf("pruned: %+v", got)
 	}
-	if seen := r.Engine.Requests(); !slices.Contains(seen, "POST /networks/prune?filters="+url.QueryEscape(`{"label!":{"mesh.network":true}}`)) {
+	spare := "POST /v1.41/networks/prune?filters=" + url.QueryEscape(`{"label!":{"mesh.network":true}}`)
+	if seen := r.Engine.Requests(); !slices.Contains(seen, spare) {
 		t.Errorf("the engine may prune networks of the swarm: %q", seen)
 	}
-	keep := "/networks/prune?filters=" + url.QueryEscape(`{"label!":{"keep":true}}`)
+	keep := "/v1.41/networks/prune?filters=" + url.QueryEscape(`{"label!":{"keep":true}}`)
 	if r.Do("POST", keep, nil).Want(200, ""); !slices.Contains(r.Engine.Requests(), "POST "+keep) {
 		t.Errorf("the engine may prune networks that the user has excluded: %q", r.Engine.Requests())
 	}
@@ -193,8 +195,8 @@ func TestNetworkListStopsWithClient(t *testing.T) {
 	cancel()
 	request := httptest.NewRequest("GET", `/networks?filters={"name":["(x?){1000}$"]}`, nil).WithContext(ctx)
 	w := httptest.NewRecorder()
-	if r.Server.ServeHTTP(w, request); !strings.Contains(w.Body.String(), "could not apply the filter") {
-		t.Errorf("got %s", w.Body)
+	if r.Server.ServeHTTP(w, request); w.Code != wire.StatusClientClosed {
+		t.Errorf("got %d %s", w.Code, w.Body)
 	}
 }
 

@@ -19,12 +19,7 @@ import (
 
 // prune removes unused networks of the engine and, as in Docker only on managers, of the swarm. It excludes networks of the
 // swarm from the engine's prune, because they may be in use on other nodes. While the engine is in a Docker swarm, its own networks stay.
-func (h *Handlers) prune(w http.ResponseWriter, r *http.Request) error {
-	q := r.URL.Query()
-	f, err := wire.PruneFilters(q.Get("filters"))
-	if err != nil {
-		return err
-	}
+func (h *Handlers) prune(w http.ResponseWriter, r *http.Request, f wire.Filters) error {
 	local := maps.Clone(f)
 	if len(local["label!"]) == 0 { // the engine spares only what has all of these labels
 		local["label!"] = []string{netopt.Network}
@@ -32,10 +27,9 @@ func (h *Handlers) prune(w http.ResponseWriter, r *http.Request) error {
 	if h.Engine.InDockerSwarm(r.Context()) { // it would also remove networks of that swarm, on all its nodes
 		local["label"] = append(local["label"], local["label!"]...)
 	}
-	q.Set("filters", local.Encode())
-	// Remove the body, because in the engine, filters of a form take precedence over those in the query.
-	r = wire.WithBody(wire.WithQuery(r, q), nil)
-	if _, manager := h.Node.Manager(); !manager {
+	r = engine.WithFilters(r, local)
+	c, manager := h.Node.Manager()
+	if !manager {
 		return h.Engine.Forward(w, r)
 	}
 	status, header, body, err := h.Engine.Fetch(r)
@@ -45,6 +39,9 @@ func (h *Handlers) prune(w http.ResponseWriter, r *http.Request) error {
 	var report network.PruneReport
 	if status != http.StatusOK || json.Unmarshal(body, &report) != nil {
 		return engine.WriteResponse(w, status, header, body) // invalid filters, for example
+	}
+	if member.CatchUp(r.Context(), c) != nil { // as in Docker, the report has what was possible
+		return engine.WriteResponse(w, status, header, body)
 	}
 	return member.OnManager(h.Node, func(w http.ResponseWriter, r *http.Request, c member.Control) error {
 		removed, err := pruneNetworks(r, c, f)

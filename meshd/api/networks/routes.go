@@ -13,7 +13,7 @@ func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
 		wire.NewRoute(get, "/networks", h.list, access.View),
 		wire.NewRoute(post, "/networks/create", h.create, access.Deploy),
-		wire.NewRoute(post, "/networks/prune", h.prune, access.Administer),
+		wire.NewRoute(post, "/networks/prune", h.Engine.Prune(h.prune), access.Administer),
 		wire.NewRoute(get, "/networks/*", h.inspect, access.View),
 		wire.NewRoute(http.MethodDelete, "/networks/*", h.remove, access.Deploy),
 	}

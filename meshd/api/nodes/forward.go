@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/enter"
 	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/hijack"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -132,6 +133,9 @@ func forward(w http.ResponseWriter, r *http.Request, c member.Control, node *sto
 	_, rest, _ := cutNode(r.URL.Path)
 	path := EnginePath + rest
 	if v, found := wire.RequestVersion(r.Context()); found {
+		if wire.Translated.Less(v) { // the node may have an older engine
+			v = wire.Translated
+		}
 		path = EnginePath + "/v" + v.String() + rest
 	}
 	if after, ok := strings.CutPrefix(rest, "/net/"); ok {
@@ -153,5 +157,6 @@ func forward(w http.ResponseWriter, r *http.Request, c member.Control, node *sto
 			wire.ReplyError(w, fault.New(http.StatusServiceUnavailable, "node %s: %v", node.Hostname(), err))
 		},
 	}
-	proxy.ServeHTTP(w, duplex.Allow(&proxy, r))
+	r = duplex.Allow(&proxy, r)
+	proxy.ServeHTTP(w, hijack.Allow(&proxy, w, r))
 }

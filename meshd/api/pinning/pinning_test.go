@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -221,15 +222,18 @@ func TestClientWithoutLookups(t *testing.T) {
 		want      string
 		platforms int
 	}{
-		{func(s *swarm.ServiceSpec) { s.Labels = map[string]string{"a": "b"} }, "app:1@" + digest("a"), 1},
-		{func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }, "app:1@" + digest("b"), 1},
+		{func(s *swarm.ServiceSpec) { s.Labels = map[string]string{"a": "b"} }, "app:1@" + digest("a"), 2}, // with the mark
+		{func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }, "app:1@" + digest("b"), 2},
 		{func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Image = "other:1" }, "other:1", 0},
 	} {
 		s := apitest.Decode[swarm.Service](r.Do("GET", "/services/s0", nil))
 		step.change(&s.Spec)
 		r.Do("POST", fmt.Sprint("/services/s0/update?version=", s.Version.Index), s.Spec, "User-Agent", "panel").Want(200, "")
 		got := apitest.Decode[swarm.Service](r.Do("GET", "/services/s0", nil)).Spec.TaskTemplate
-		platforms := cmp.Or(got.Placement, &swarm.Placement{}).Platforms
+		if got.Placement != nil {
+			t.Errorf("the client reads the placement %+v, which it has not sent", got.Placement)
+		}
+		platforms := deploy.AddedPlatforms(r.Control.Service("s0").Spec.TaskTemplate)
 		if got.ContainerSpec.Image != step.want || len(platforms) != step.platforms {
 			t.Errorf("got %s for %v, want %s", got.ContainerSpec.Image, platforms, step.want)
 		}

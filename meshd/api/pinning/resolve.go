@@ -1,7 +1,6 @@
 package pinning
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -14,6 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -50,9 +50,11 @@ func (p *Pinner) resolve(r *http.Request, c member.Control, s *swarm.ServiceSpec
 	}
 	n.Digest = ch.local.Digest
 	p.remember(ctx, n, ch)
-	t := &s.TaskTemplate
-	t.ContainerSpec.Image, t.Placement = n.Tagged()+"@"+n.Digest, cmp.Or(t.Placement, &swarm.Placement{})
-	t.Placement.Platforms = sources.Platforms(ch.local)
+	s.TaskTemplate.ContainerSpec.Image = n.Tagged() + "@" + n.Digest
+	if placement := s.TaskTemplate.Placement; placement != nil && !slices.Contains(placement.Platforms, sources.Platforms(ch.local)[0]) {
+		placement.Platforms = nil // they were those of a former build
+	}
+	deploy.AddPlatforms(&s.TaskTemplate, sources.Platforms(ch.local))
 }
 
 // renew reports whether an update asks for the newest image of its tag, which scaling must not. It then removes what a client has sent
@@ -71,7 +73,9 @@ func renew(c member.Control, next, old *swarm.TaskSpec) bool {
 	if same {
 		next.ContainerSpec.Image = former.Tagged()
 	}
-	if p := next.Placement; p != nil && slices.Equal(p.Platforms, sources.Platforms(local)) {
+	*next = deploy.AsSent(*next)
+	otherImage := sources.Parse(sources.ImageOf(next)).Tagged() != former.Tagged()
+	if p := next.Placement; otherImage && p != nil && slices.Equal(p.Platforms, sources.Platforms(local)) {
 		p.Platforms = nil
 	}
 	return true

@@ -105,16 +105,14 @@ func (h *Handlers) checkLocalNetworks(ctx context.Context, c member.Control, wan
 		if spec.Predefined[a.Target] || access.UserOf(ctx).Restricted() {
 			continue
 		}
-		err := lookup.View(c.Store(), func(v *store.View) error {
-			_, err := lookup.Network(v, a.Target)
-			return err
-		})
-		if err == nil || fault.Of(err).Status != http.StatusNotFound {
-			continue // spec.Admit reports errors other than an unknown network
+		var n *store.Network
+		c.Store().View(func(v *store.View) { n, _ = lookup.Network(v, a.Target) }) // spec.Admit reports the errors
+		if n != nil && (n.ID == a.Target || n.Spec.Name == a.Target) {
+			continue
 		}
 		local, err := h.Engine.Network(ctx, a.Target)
 		switch {
-		case err != nil:
+		case err != nil, n != nil && local.Name != a.Target: // only a name wins over the beginning of an ID
 		case spec.Predefined[local.Name]:
 			want.TaskTemplate.Networks[i].Target = local.Name
 		case local.Labels[netopt.Network] != "":

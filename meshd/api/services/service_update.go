@@ -108,6 +108,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if !ch.Rollback {
 		notes = append(notes, scaleNotes(c, &ch.Spec, ch.ByHand)...)
 	}
+	notes = append(notes, wire.Warnings(w)...)
 	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(r.Context(), c, &ch.Spec), lifted, notes, imageWarnings(&ch.Spec, failed))})
 	return nil
 }

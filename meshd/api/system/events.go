@@ -2,6 +2,7 @@ package system
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -43,7 +44,7 @@ func (t timeRange) contains(nano int64) bool {
 }
 
 // query returns the query for a request to the engine with this range and the filters of the client's query.
-func (t timeRange) query(client url.Values) string {
+func (t timeRange) query(client url.Values) url.Values {
 	q := url.Values{}
 	if f := client.Get("filters"); f != "" {
 		q.Set("filters", f)
@@ -53,7 +54,7 @@ func (t timeRange) query(client url.Values) string {
 			q.Set(key, fmt.Sprintf("%d.%09d", at.Unix(), at.Nanosecond()))
 		}
 	}
-	return q.Encode()
+	return q
 }
 
 // eventStream is the response to a client that reads events.
@@ -63,6 +64,8 @@ type eventStream struct {
 	filters   wire.Filters
 	requested timeRange
 	user      access.User
+	// header is that of the engine's response, or nil.
+	header http.Header
 }
 
 // events streams the events of the engine and those of the swarm, which are in the journal. If the client requests
@@ -73,12 +76,12 @@ func (h *Handlers) events(w http.ResponseWriter, r *http.Request) error {
 	if !ok {
 		return h.Engine.Forward(w, r)
 	}
-	e := eventStream{w: w, out: http.NewResponseController(w), user: access.UserOf(r.Context())}
-	var err error
-	if e.filters, err = wire.DecodeFilters(r.URL.Query().Get("filters")); err != nil {
-		return err
+	e := &eventStream{w: w, out: http.NewResponseController(w), user: access.UserOf(r.Context())}
+	err := e.readQuery(r)
+	if err != nil && !e.user.Restricted() {
+		return h.Engine.Forward(w, r) // the client gets the engine's error
 	}
-	if e.requested, err = readTimeRange(r); err != nil {
+	if err != nil {
 		return err
 	}
 	now, index := time.Now(), c.Store().Changed()
@@ -98,7 +101,7 @@ func (h *Handlers) events(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	// Open the engine's stream before the client gets the headers, so that the client misses no event after them.
-	body, err := h.engineEvents(r.Context(), next, r.URL.Query())
+	body, err := h.engineEvents(r, next, e)
 	if err != nil {
 		return err
 	}
@@ -114,16 +117,37 @@ func (h *Handlers) events(w http.ResponseWriter, r *http.Request) error {
 // engineEvents opens the engine's stream in the client's version of the API. Events have the fields "status", "id" and
 // "from" only up to version 1.51. They contain the commands that run in all containers, so restricted users get an empty stream that lasts
 // as long.
-func (h *Handlers) engineEvents(ctx context.Context, t timeRange, client url.Values) (io.ReadCloser, error) {
-	if !access.UserOf(ctx).Restricted() {
-		return h.Engine.Open(ctx, h.Engine.VersionPrefix(ctx)+"/events?"+t.query(client))
+func (h *Handlers) engineEvents(r *http.Request, t timeRange, e *eventStream) (io.ReadCloser, error) {
+	if e.user.Restricted() {
+		empty, w := io.Pipe()
+		if !t.until.IsZero() {
+			ctx, cancel := context.WithDeadline(r.Context(), t.until)
+			context.AfterFunc(ctx, func() { cancel(); _ = w.Close() })
+		}
+		return empty, nil
 	}
-	r, w := io.Pipe()
-	if !t.until.IsZero() {
-		ctx, cancel := context.WithDeadline(ctx, t.until)
-		context.AfterFunc(ctx, func() { cancel(); _ = w.Close() })
+	res, err := h.Engine.Stream(wire.WithQuery(wire.WithBody(r.Clone(r.Context()), nil), t.query(r.URL.Query())))
+	if err != nil {
+		return nil, err
 	}
-	return r, nil
+	if res.StatusCode != http.StatusOK {
+		defer res.Body.Close()
+		return nil, engine.ErrorOf(res)
+	}
+	e.header = res.Header
+	return res.Body, nil
+}
+
+func (e *eventStream) readQuery(r *http.Request) (err error) {
+	if err := wire.CheckQuery(r); err != nil {
+		return err
+	}
+	e.filters, err = wire.DecodeFilters(r.URL.Query().Get("filters"))
+	if err != nil {
+		return err
+	}
+	e.requested, err = readTimeRange(r)
+	return err
 }
 
 // overlap is the time by which the stream of new events overlaps the past events. The engine stores an event a moment
@@ -138,14 +162,14 @@ type eventLine struct {
 
 // pastEvents returns the events of the engine and of the swarm up to now, in order. upTo is the raft index of the last
 // change to return.
-func (h *Handlers) pastEvents(r *http.Request, j *journal.Journal, e eventStream, upTo uint64, now time.Time) ([]eventLine, error) {
+func (h *Handlers) pastEvents(r *http.Request, j *journal.Journal, e *eventStream, upTo uint64, now time.Time) ([]eventLine, error) {
 	period := e.requested
 	if period.until.IsZero() || period.until.After(now) {
 		period.until = now
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), engine.Timeout)
 	defer cancel()
-	body, err := h.engineEvents(ctx, period, r.URL.Query())
+	body, err := h.engineEvents(r.WithContext(ctx), period, e)
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +196,7 @@ func (h *Handlers) pastEvents(r *http.Request, j *journal.Journal, e eventStream
 }
 
 // encode returns the line for an event, or nil if the event is not for the user or does not match the filters.
-func (e eventStream) encode(entry journal.Entry) []eventLine {
+func (e *eventStream) encode(entry journal.Entry) []eventLine {
 	if entry.Type != events.NodeEventType && !e.user.Covers(entry.Stack) || !matchEvent(e.filters, entry.Message) {
 		return nil
 	}
@@ -183,8 +207,13 @@ func (e eventStream) encode(entry journal.Entry) []eventLine {
 	return []eventLine{{entry.TimeNano, append(line, '\n')}}
 }
 
-func (e eventStream) writeHeader(r *http.Request) {
-	e.w.Header().Set("Content-Type", eventType(r))
+func (e *eventStream) writeHeader(r *http.Request) {
+	if e.header != nil {
+		engine.CopyHeaders(e.w, e.header)
+	}
+	if chosen := e.header.Get("Content-Type"); chosen == "" || chosen == "application/json" { // an older engine has no other
+		e.w.Header().Set("Content-Type", eventType(r))
+	}
 	e.w.WriteHeader(http.StatusOK)
 	_ = e.out.Flush() // if the client has disconnected, the next write fails, too
 }
@@ -201,9 +230,15 @@ func eventType(r *http.Request) string {
 	return "application/json"
 }
 
+// In a stream of this type, a separator begins each event (RFC 7464).
+const typeSequence, recordSeparator = "application/json-seq", "\x1e"
+
 // send writes events. It returns false if the client has disconnected.
-func (e eventStream) send(all []eventLine) bool {
+func (e *eventStream) send(all []eventLine) bool {
 	for _, t := range all {
+		if e.header.Get("Content-Type") == typeSequence {
+			t.line = append([]byte(recordSeparator), t.line...)
+		}
 		if _, err := e.w.Write(t.line); err != nil {
 			return false
 		}
@@ -213,7 +248,7 @@ func (e eventStream) send(all []eventLine) bool {
 
 // follow sends the events of the swarm after a raft index, and the engine's lines that are not in past. It returns when
 // the engine's stream ends or the client disconnects.
-func (e eventStream) follow(ctx context.Context, j *journal.Journal, index uint64, lines <-chan []byte, past []eventLine) {
+func (e *eventStream) follow(ctx context.Context, j *journal.Journal, index uint64, lines <-chan []byte, past []eventLine) {
 	seen := map[string]int{}
 	for _, p := range past {
 		seen[string(p.line)]++
@@ -257,7 +292,7 @@ func readLines(ctx context.Context, body io.ReadCloser, translate func([]byte) [
 			if err != nil {
 				return
 			}
-			if line = translate(line); line == nil {
+			if line = translate(bytes.TrimPrefix(line, []byte(recordSeparator))); line == nil {
 				continue
 			}
 			select {

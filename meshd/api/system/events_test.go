@@ -186,8 +186,8 @@ func TestPastEvents(t *testing.T) {
 		t.Errorf("in 1970: got %q, want none", got)
 	}
 	r.Do("GET", "/events?since=5&until=4", nil).Want(400, "cannot be after")
-	r.Do("GET", "/events?since=yesterday", nil).Want(400, "seconds since 1970")
-	r.Do("GET", "/events?filters=x", nil).Want(400, "invalid filters")
+	r.Do("GET", "/events?since=yesterday", nil).Want(400, "yesterday")
+	r.Do("GET", "/events?filters=x", nil).Want(400, "filters")
 }
 
 // TestEngineGetsClientVersion checks that requests to the engine have the client's version. Older clients then get

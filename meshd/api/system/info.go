@@ -34,7 +34,10 @@ func (h *Handlers) ping(w http.ResponseWriter, r *http.Request) error {
 	header := w.Header()
 	header.Set("Cache-Control", "no-cache, no-store, must-revalidate")
 	header.Set("Pragma", "no-cache")
-	header.Set("Builder-Version", h.Engine.Builder(r.Context()))
+	if builder := h.Engine.Ping(r.Context()); builder != "" {
+		header.Set("Builder-Version", builder)
+	}
+	h.Engine.SetHeaders(header)
 	header.Set("Swarm", h.swarmHeader())
 	header.Set("Content-Type", "text/plain; charset=utf-8")
 	if r.Method == http.MethodHead {
@@ -59,7 +62,7 @@ func (h *Handlers) swarmHeader() string {
 
 func (h *Handlers) getVersion(w http.ResponseWriter, r *http.Request) error {
 	version := map[string]any{}
-	_, _, err := h.Engine.Versions(r.Context())
+	_, _, err := h.Engine.AskVersions(r.Context())
 	if err == nil {
 		err = h.Engine.Get(r.Context(), "/version", &version)
 	}
@@ -67,13 +70,14 @@ func (h *Handlers) getVersion(w http.ResponseWriter, r *http.Request) error {
 		// Clients need the version before any request for the swarm, which works without the engine.
 		version = map[string]any{"Version": h.Version, "Os": runtime.GOOS, "Arch": runtime.GOARCH, "GoVersion": runtime.Version()}
 	}
-	low := h.Engine.MinVersion()
-	version["ApiVersion"], version["MinAPIVersion"] = wire.Latest.String(), low.String()
+	h.Engine.SetHeaders(w.Header())
+	high, low := h.Engine.Offered()
+	version["ApiVersion"], version["MinAPIVersion"] = high.String(), low.String()
 	components, _ := version["Components"].([]any)
 	version["Components"] = append(components, system.ComponentVersion{
 		Name: report.Component, Version: h.Version,
 		Details: map[string]string{
-			"ApiVersion": wire.Latest.String(), "MinAPIVersion": low.String(),
+			"ApiVersion": high.String(), "MinAPIVersion": low.String(),
 			"Os": runtime.GOOS, "Arch": runtime.GOARCH, "GoVersion": runtime.Version(),
 			report.DockerSocket: strconv.FormatBool(h.HasDockerSocket != nil && h.HasDockerSocket()),
 		},
@@ -170,7 +174,7 @@ func (h *Handlers) swarmInfo(ctx context.Context) swarm.Info {
 		return out
 	}
 	out.ControlAvailable = true
-	if err := member.Barrier(ctx, c); err != nil && out.Error == "" {
+	if err := member.CatchUp(ctx, c); err != nil && out.Error == "" {
 		out.Error = fault.Of(err).Text
 	}
 	maxNodes := 0

@@ -52,12 +52,14 @@ func (t Resolver) checkChange(ctx context.Context, ref, change string) error {
 	var own engine.Container
 	_ = t.Engine.Get(ctx, "/containers/"+url.PathEscape(ref)+"/json", &own) // it need not exist
 	project := own.Config.Labels[label.Reserved]
-	if project == "" && own.Name != "" {
+	if project == "" && own.Name == "/"+ref {
 		return nil
 	}
-	if project == "" {
+	if project == "" { // a name wins over the beginning of another container's ID
 		for _, m := range t.find(ctx, ref) {
-			project = m.project
+			if own.Name == "" || m.id != ref {
+				project = m.project
+			}
 		}
 	}
 	if project == "" || change == "" && !t.deployed(ctx, project) { // the placeholders of a project that is gone may be removed

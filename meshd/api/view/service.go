@@ -13,6 +13,11 @@ import (
 func Service(v *store.View, s *store.Service) swarm.Service {
 	out, ingress := s.Service, v.Ingress()
 	out.Spec.TaskTemplate = deploy.ShownTemplate(v, s)
+	if s.PreviousSpec != nil {
+		previous := *s.PreviousSpec
+		previous.TaskTemplate = deploy.AsSent(previous.TaskTemplate)
+		out.PreviousSpec = &previous
+	}
 	if s.Asleep() && s.UpdateStatus == nil { // Docker's client waits for the services of a stack in turn, and may come to this one late
 		out.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateCompleted, StartedAt: &s.CreatedAt, CompletedAt: &s.Sleep.Since, Message: "started, and now sleeping"}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/primary"
@@ -26,6 +27,7 @@ import (
 // returns addresses as Docker does, because programs such as Prometheus use each of them as a target.
 func Task(v *store.View, t *store.Task) swarm.Task {
 	out := v.JoinTask(t)
+	out.Spec = deploy.AsSent(out.Spec)
 	out.Labels, out.DesiredState = wire.OrEmpty(primary.Labels(v.Service(t.ServiceID), t)), tasklife.Desired(t)
 	if tasklife.Sleeps(v.Service(t.ServiceID), t) {
 		out.Status.Message = report.Sleeping

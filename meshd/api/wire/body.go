@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -52,7 +53,30 @@ func DecodeBody(w http.ResponseWriter, r *http.Request, v any) error {
 	if err := json.Unmarshal(body, v); err != nil {
 		return fault.Invalid("invalid JSON: %v", err)
 	}
+	WarnOfUnknown(w, body, v)
 	return nil
+}
+
+// PeekBody reads the body of a request that may be for the engine, and leaves it in the request as it came, also if it has broken off.
+// It returns an error only if the body exceeds a limit of ReadBody.
+func PeekBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	body, err := ReadBody(w, r)
+	if err != nil && fault.Of(err).Status != http.StatusInternalServerError {
+		return nil, err
+	}
+	r.Body = io.NopCloser(io.MultiReader(bytes.NewReader(body), ending{cmp.Or(err, io.EOF)}))
+	return body, nil
+}
+
+// ending is a reader that only returns an error.
+type ending struct{ err error }
+
+func (e ending) Read([]byte) (int, error) { return 0, e.err }
+
+// DecodeLikeEngine decodes the first JSON value of a body, and ignores the rest, as some engines do. If v has only fields of the engine's
+// request and the result is false, the engine refuses the request too. So it can be handed on without passing a guard.
+func DecodeLikeEngine(body []byte, v any) bool {
+	return json.NewDecoder(bytes.NewReader(body)).Decode(v) == nil
 }
 
 // WithBody replaces the body of r and returns r.

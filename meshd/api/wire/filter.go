@@ -43,6 +43,13 @@ func DecodeFilters(raw string) (Filters, error) { return readFilters(raw, false)
 // {"k":{"v":false}}, because the engine applies them, too. Without them, a prune would remove more.
 func PruneFilters(raw string) (Filters, error) { return readFilters(raw, true) }
 
+// EngineReadsFilters reports whether the engine can decode a value of the query parameter "filters". All keys must have the same format.
+func EngineReadsFilters(raw string) bool {
+	var sets map[string]map[string]bool
+	var lists map[string][]string
+	return raw == "" || json.Unmarshal([]byte(raw), &sets) == nil || json.Unmarshal([]byte(raw), &lists) == nil
+}
+
 func readFilters(raw string, keepFalse bool) (Filters, error) {
 	f := Filters{}
 	if raw == "" {

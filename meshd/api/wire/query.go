@@ -38,9 +38,17 @@ func ParseBool(r *http.Request, key string) (bool, error) {
 	}
 	on, err := strconv.ParseBool(raw)
 	if err != nil {
-		return false, fault.Invalid("invalid value for %s: %s", key, raw)
+		return false, fault.Invalid("invalid value for %s: %s: %v", key, raw, err)
 	}
 	return on, nil
+}
+
+// CheckQuery returns the engine's error for a query that it cannot decode.
+func CheckQuery(r *http.Request) error {
+	if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
+		return fault.Invalid("%v", err)
+	}
+	return nil
 }
 
 // WithQuery replaces the query of r and returns r.

@@ -9,6 +9,9 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 )
 
+// StatusClientClosed is the engine's status for a request that has failed because its client has closed the connection.
+const StatusClientClosed = 499
+
 // ReplyError writes an error in Docker's format.
 func ReplyError(w http.ResponseWriter, err error) {
 	f := fault.Of(err)

@@ -14,11 +14,11 @@ import (
 // Version is a version of the Engine API, such as 1.41.
 type Version struct{ major, minor int }
 
-// The oldest and the latest supported version. Most engines are older than Latest. Package engine translates
-// responses that newer clients expect in another format. The types for the swarm's objects are those of
-// version 1.56.
 var (
-	Latest = V(1, 52)
+	// Translated is the version that meshd offers at least. For older engines, package engine translates requests and responses. The types
+	// for the swarm's objects are those of version 1.56.
+	Translated = V(1, 52)
+	// Oldest is the oldest version that meshd offers. Earlier ones could change a container's networks when it starts, past all guards.
 	Oldest = V(1, 24)
 )
 
@@ -47,8 +47,14 @@ func ParseVersion(s string) (Version, bool) {
 	return Version{int(a), int(b)}, true
 }
 
+// paddedVersion matches a path that begins with a version, also if that has further zeros, as in v1.41.0 and v01.41.
+var paddedVersion = regexp.MustCompile(`^/v0*(\d+)\.0*(\d+)(?:\.0*)*(/|$)`)
+
+// PlainVersion returns a path whose version is spelled as SplitVersion expects it. The engine takes both for the same.
+func PlainVersion(path string) string { return paddedVersion.ReplaceAllString(path, "/v$1.$2$3") }
+
 // SplitVersion splits a clean path such as "/v1.41/info" into the version and the rest. It does not
-// accept other spellings of a version, such as v1.41.0 or v01.41. RejectVersion returns an error for them.
+// accept other spellings of a version, such as v1 or v1.41.2. RejectVersion returns an error for them.
 func SplitVersion(path string) (v Version, rest string, ok bool) {
 	after, found := strings.CutPrefix(path, "/v")
 	if !found {
@@ -71,7 +77,7 @@ func RejectVersion(rest string) error {
 		return nil
 	}
 	first, _, _ := strings.Cut(rest[1:], "/")
-	return fault.Invalid("%q is not a version of the API; write it as in /v%s/info", first, Latest)
+	return fault.Invalid("%q is not a version of the API; write it as in /v%s/info", first, Translated)
 }
 
 type versionKey struct{}
@@ -87,11 +93,11 @@ func AtVersion(r *http.Request, v Version) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), versionKey{}, v))
 }
 
-// WithVersion returns r, or a copy for the latest version if r has none. If the engine has been replaced by
+// WithVersion returns r, or a copy for version Translated if r has none. If the engine has been replaced by
 // an older one, it then rejects the request instead of interpreting it as an older version does.
 func WithVersion(r *http.Request) *http.Request {
 	if _, versioned := RequestVersion(r.Context()); versioned {
 		return r
 	}
-	return AtVersion(r, Latest)
+	return AtVersion(r, Translated)
 }

@@ -101,6 +101,8 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	latest := cmp.Or(e.Version, wire.V(1, 41))
 	w.Header().Set("Api-Version", latest.String())
 	w.Header().Set("Server", "Docker/20.10.24 (linux)")
+	w.Header().Set("Ostype", "linux")
+	w.Header().Set("Docker-Experimental", "false")
 	path := r.URL.EscapedPath()
 	if v, rest, ok := wire.SplitVersion(path); ok {
 		if latest.Less(v) {
@@ -203,16 +205,27 @@ func (e *Engine) list(r *http.Request) []map[string]any {
 	labelled := strings.Contains(r.URL.Query().Get("filters"), netopt.Network)
 	out := []map[string]any{}
 	for _, n := range e.Networks {
-		if _, mesh := n["Labels"].(map[string]string)[netopt.Network]; !labelled || mesh {
+		if _, mesh := labelsOf(n)[netopt.Network]; !labelled || mesh {
 			out = append(out, n)
 		}
 	}
 	return out
 }
 
+func labelsOf(network map[string]any) map[string]string {
+	labels, _ := network["Labels"].(map[string]string)
+	return labels
+}
+
 func (e *Engine) network(w http.ResponseWriter, ref string) {
 	for _, n := range e.Networks {
 		if n["Name"] == ref || n["Id"] == ref {
+			wire.Reply(w, http.StatusOK, n)
+			return
+		}
+	}
+	for _, n := range e.Networks {
+		if id, _ := n["Id"].(string); strings.HasPrefix(id, ref) {
 			wire.Reply(w, http.StatusOK, n)
 			return
 		}

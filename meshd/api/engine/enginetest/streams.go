@@ -2,6 +2,7 @@ package enginetest
 
 import (
 	"encoding/json"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -10,23 +11,27 @@ import (
 
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
 
 // stream handles /events. It sends Past if requested, and then Events.
 func (e *Engine) stream(w http.ResponseWriter, r *http.Request) {
+	since, errSince := wire.ParseTimestamp(r.URL.Query().Get("since"))
+	until, errUntil := wire.ParseTimestamp(r.URL.Query().Get("until"))
+	_, errFilters := wire.DecodeFilters(r.URL.Query().Get("filters"))
+	err := errors.Join(errSince, errUntil, errFilters)
+	if err == nil && !until.IsZero() && until.Before(since) {
+		err = errors.New("`since` time cannot be after `until` time")
+	}
+	if err != nil {
+		wire.ReplyError(w, fault.Invalid("invalid since, until or filters: %v", err))
+		return
+	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusOK)
 	flush := http.NewResponseController(w)
 	_ = flush.Flush()
-	since, err := wire.ParseTimestamp(r.URL.Query().Get("since"))
-	if err != nil {
-		panic(err)
-	}
-	until, err := wire.ParseTimestamp(r.URL.Query().Get("until"))
-	if err != nil {
-		panic(err)
-	}
 	for _, text := range e.Past {
 		var m events.Message
 		if err := json.Unmarshal([]byte(text), &m); err != nil {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -142,10 +143,14 @@ type Control struct {
 	opening    sync.Once
 	target     *target.Server
 	BarrierErr error
-	Tunnels    Tunnels
-	Silent     []string // managers that do not answer, see Without
-	WithoutErr error
-	Enforced   protocol.Enforcement
+	// Barriers counts the calls of Barrier.
+	Barriers atomic.Int64
+	// WithoutLeader is the result of Leaderless.
+	WithoutLeader time.Duration
+	Tunnels       Tunnels
+	Silent        []string // managers that do not answer, see Without
+	WithoutErr    error
+	Enforced      protocol.Enforcement
 	// Revoked are the names of a revocation that node3 lacks, and RevokedAgo its age.
 	Revoked    []string
 	RevokedAgo time.Duration
@@ -223,9 +228,16 @@ func (c *Control) Store() *store.Store { return c.store }
 
 func (c *Control) Journal() *journal.Journal { return c.journal }
 
-func (c *Control) Barrier(context.Context) error { return c.BarrierErr }
+// Barrier implements member.Control.
+func (c *Control) Barrier(context.Context) error {
+	c.Barriers.Add(1)
+	return c.BarrierErr
+}
 
 func (c *Control) Leader() (string, string) { return "node1id", "192.0.2.1:2377" }
+
+// Leaderless implements member.Control.
+func (c *Control) Leaderless() time.Duration { return c.WithoutLeader }
 
 // LoseAcknowledgement makes node2 silent about the policy of a service that runs on both nodes.
 func (c *Control) LoseAcknowledgement(service string) {

@@ -39,7 +39,7 @@ func TestStreamOutlastsTheRequestBody(t *testing.T) {
 	defer backend.Close()
 	e := New(path, slog.New(slog.DiscardHandler))
 	defer e.Close()
-	e.proxy.Transport = slowEnd{e.transport}
+	e.forClients = slowEnd{e.forClients}
 	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _ = e.Forward(w, r) }))
 	defer front.Close()
 
