@@ -166,6 +166,8 @@ step_rules() { tests ./test/suites/network -v -run DifferingRules -network.rules
 step_links() { tests ./test/suites/e2e -v -run BusyNodes -links.busy="$(size 2 60)m"; }
 # 100 sequences of calls get the same responses as from Docker Swarm
 step_swarm() { tests ./test/suites/swarm -v; }
+# 10,000 requests get the same responses as from the engine, in versions 29 and 20.10
+step_socket() { tests ./test/suites/socket -v -socket.requests="$(size 500 5000)"; }
 # a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker
 step_migration() {
 	need bin/vm

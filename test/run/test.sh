@@ -37,6 +37,8 @@ step_compose() { rest_of ./test/suites/compose; }
 step_network() { rest_of ./test/suites/network; }
 # test-full: the API responds as that of Docker Swarm
 step_swarm() { rest_of ./test/suites/swarm; }
+# test-full: all other requests get the same responses as from the engine
+step_socket() { rest_of ./test/suites/socket; }
 # test-full: updates lose no call
 step_churn() { rest_of ./test/suites/churn; }
 # test-full: the package is reproducible, and is installed, upgraded, removed and purged
@@ -113,7 +115,7 @@ run_rest() {
 	for name in "${basic_steps[@]}"; do files+=("$results/$name.tests"); done
 	bin/tally left-out "${files[@]}" >$results/left-out || exit
 	lane 10 ui ${1:+lint portable}
-	lane 0 e2e dashboard network
+	lane 0 e2e dashboard network socket
 	first=$!
 	lane 0 guides drills compose packages swarm
 	wait $first $!

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshd/meshd/test/suites/socket"
 	"github.com/meshd/meshd/test/support/need"
 )
 
@@ -44,10 +45,10 @@ var known = map[string][]string{
 		`Ulimits: swarm "\[\]", meshd "<nil>"`, `Labels: swarm "<nil>", meshd "map\[\]"`,
 		`\.(Endpoint\.Spec|EndpointSpec)(: swarm "map\[\]"|\.Mode: swarm "<missing>", meshd "vip")`,
 		`\.Network\.Spec\.IPAMOptions\.Configs\[\d\]\.Gateway: .*meshd "<missing>"`,
-		`task: \.Spec\.Runtime: swarm "<missing>"`, `with defaults: .*\.Resources`,
+		`task: \.Spec\.Runtime: swarm "<missing>"`, `with defaults: .*\.Resources(\.(Limits|Reservations))?: `,
 		`\.Network\.Spec\.(IPAMOptions\.Driver|DriverConfiguration)(\.Name)?: swarm "(<missing>|map\[\])"`,
 	},
-	"local images": {`\.Image: swarm "meshd/sample:latest", meshd "(meshd/sample.*sha256|meshd-)`, `\.Placement\.Platforms`, `\.LocalImage`},
+	"local images": {`\.Image: swarm "meshd/sample:latest", meshd "(meshd/sample.*sha256|meshd-)`, `\.LocalImage`},
 	"a container's networks": {`\.NetworkMode: swarm "(<front>|bridge)", meshd "(front|ingress)"`,
 		`(created|stopped) container: .*\.IPAMConfig(: swarm "<nil>"|\.IPv[46]Address: swarm "<missing>")`,
 		`created container: .*\.(NetworkID: swarm ""|DNSNames)`,
@@ -101,12 +102,13 @@ func TestManualHasDifferences(t *testing.T) {
 	manual, err := os.ReadFile(need.Path("docs/swarm-tools.md"))
 	must(t, err)
 	_, table, _ := strings.Cut(string(manual), "\n## Differences")
-	for row := range known {
+	rows := slices.Concat(slices.Collect(maps.Keys(known)), socket.Rows)
+	for _, row := range rows {
 		if !strings.Contains(table, "\n| "+row+" |") {
 			t.Errorf("the manual has no row %q", row)
 		}
 	}
-	if rows := strings.Count(table, "\n| ") - 1; rows != len(known) {
-		t.Errorf("the manual has %d rows, and the test knows %d", rows, len(known))
+	if n := strings.Count(table, "\n| ") - 1; n != len(rows) {
+		t.Errorf("the manual has %d rows, and the tests know %d", n, len(rows))
 	}
 }
