@@ -83,7 +83,7 @@ func TestNetworkCreate(t *testing.T) {
 		{sub("x", "10.255.3.0/24"), 400, "of network ingress"},
 		{sub("x", "192.0.0.0/16"), 400, "192.0.0.0/16 overlaps a route of this host: 192.0.2.0/24 via 198.51.100.1 dev eth7"},
 		{sub("x", "10.9.0.7/24"), 400, "it should be 10.9.0.0/24"},
-		{sub("x", "nonsense"), 400, "invalid network"},
+		{sub("x", "nonsense"), 400, "invalid JSON"},
 		{sub("x", "10.9.0.0/31"), 400, "no addresses for tasks"},
 		{`{"Name":"x","Driver":"overlay","IPAM":{"Config":[{"Subnet":"10.9.0.0/24","Gateway":"10.8.0.1"}]}}`, 400, "gateway 10.8.0.1"},
 		{`{"Name":"x","Driver":"overlay","IPAM":{"Config":[{"Subnet":"10.9.0.0/24","IPRange":"10.8.0.0/25"}]}}`, 400, "range"},
