@@ -1,6 +1,6 @@
 # The benchmarks. docs/benchmarks.md has their methods and figures.
 
-.PHONY: bench bench-net bench-policy bench-responses bench-socket bench-encryption bench-failover bench-steady bench-swarm bench-deploy bench-volumes bench-http bench-dns bench-scale bench-compose
+.PHONY: bench bench-net bench-vpn bench-responses bench-socket bench-encryption bench-failover bench-steady bench-swarm bench-deploy bench-volumes bench-http bench-dns bench-scale bench-compose
 
 # bench, bench-net and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
 BASE ?= $(shell cat test/last-release)
@@ -10,16 +10,17 @@ COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test
 bench: setup build ## the start of tasks, against the last release
 	go run ./test/bench $(COMPARE) create
 
-bench-net: setup build bench-policy ## the network, against the last release
+bench-net: setup build ## the network, against the last release
 	go run ./test/bench $(COMPARE) net
+
+bench-vpn: setup build ## a cluster whose nodes are in a VPN
+	go build -o build/bench/wireguard golang.zx2c4.com/wireguard
+	go run ./test/bench $(COMPARE) vpn
 
 # FIGURES=tasks,rate,million selects some. The million needs 16 GiB of memory.
 .PHONY: bench-connections
 bench-connections: setup build engine ## a million connections against DNAT, and the cost of an idle node
 	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds 50 -figures "$(FIGURES)" connections
-
-bench-policy: setup build ## 10,000 rules against none
-	go run ./test/bench -rounds 80 policy
 
 bench-responses: setup build ## the cost of counting responses of HTTP
 	go run ./test/bench -rounds 400 responses
@@ -27,11 +28,8 @@ bench-responses: setup build ## the cost of counting responses of HTTP
 bench-socket: setup build ## the engine's commands through meshd
 	go run ./test/bench -rounds 60 socket
 
-# With this machine's WireGuard, then with that of a kernel in a virtual machine.
-bench-encryption: setup build bin/vm ## an encrypted network against plain WireGuard
-	go build -o bin/ ./test/bench
-	bin/bench -rounds 5 encryption
-	bin/vm -kernel 6.12 -memory 4096 -timeout 60m bin/bench -rounds 5 encryption
+bench-encryption: setup build ## an encrypted network against plain WireGuard
+	go run ./test/bench -rounds 5 encryption
 
 # Measures failover after the holder of a floating address, the leader or a worker loses power. Takes a quarter of an hour.
 bench-failover: setup build build/bench/keepalived.tar ## the pauses after power cuts
@@ -45,13 +43,8 @@ bench-steady: setup build build/bench/keepalived.tar ## false moves of a floatin
 build/bench/keepalived.tar: test/bench/keepalived-image.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@test/bench/keepalived-image.sh $@
 
-# Compares services and the network on Docker Swarm and on meshd. The parts that need IPVS then run in a virtual machine whose kernel has it.
-bench-swarm: setup build bin/vm ## services and the network, against Docker Swarm and the last release
-	go build -o bin/ ./test/bench
-	status=0; \
-	bin/bench $(COMPARE) swarm || status=1; \
-	bin/bench $(COMPARE) -services 0 net || status=1; \
-	bin/vm -kernel 6.12 -memory 6144 -timeout 3h bin/bench $(COMPARE) -nodes 2 -tasks 3 -figures requests,update swarm && exit $$status
+bench-swarm: setup build ## services, against Docker Swarm and the last release
+	go run ./test/bench $(COMPARE) swarm
 
 # From a finished build until three nodes serve it: Docker Swarm with a registry, and meshd without.
 bench-deploy: setup build engine build/registry/usr/bin/docker-registry ## from a build to all nodes, against Docker Swarm

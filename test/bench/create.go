@@ -86,25 +86,25 @@ func benchReplicas(ctx context.Context, l *lab.Lab, rounds int) error {
 	return nil
 }
 
-// cost is what it takes to start some containers.
-type cost struct {
+// effort is what it takes to start some containers.
+type effort struct {
 	took  float64 // in seconds
 	spent float64 // processor time for each container in milliseconds
 }
 
 // measure returns the cost of n containers that start starts.
-func (c *creator) measure(ctx context.Context, n int, start func() error) (cost, error) {
+func (c *creator) measure(ctx context.Context, n int, start func() error) (effort, error) {
 	before, err := spent(ctx, c.lab)
 	if err != nil {
-		return cost{}, err
+		return effort{}, err
 	}
 	began := time.Now()
 	if err := start(); err != nil {
-		return cost{}, err
+		return effort{}, err
 	}
 	took := time.Since(began).Seconds()
 	after, err := spent(ctx, c.lab)
-	return cost{took, (after - before) / float64(n)}, err
+	return effort{took, (after - before) / float64(n)}, err
 }
 
 func newCreator(ctx context.Context, l *lab.Lab) (*creator, error) {
@@ -117,7 +117,7 @@ func newCreator(ctx context.Context, l *lab.Lab) (*creator, error) {
 }
 
 // service returns the cost from the request until the API reports that all tasks run.
-func (c *creator) service(ctx context.Context, n int) (cost, error) {
+func (c *creator) service(ctx context.Context, n int) (effort, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	replicas := uint64(n)
@@ -138,10 +138,10 @@ func (c *creator) service(ctx context.Context, n int) (cost, error) {
 		})
 	})
 	if err != nil {
-		return cost{}, err
+		return effort{}, err
 	}
 	if _, err := c.cluster.ServiceRemove(ctx, id, client.ServiceRemoveOptions{}); err != nil {
-		return cost{}, err
+		return effort{}, err
 	}
 	return all, until(ctx, func() (bool, error) { return c.empty(ctx) })
 }
@@ -169,13 +169,13 @@ func (c *creator) empty(ctx context.Context) (bool, error) {
 }
 
 // raw returns the cost of n containers on networks of the engines, distributed over the engines.
-func (c *creator) raw(ctx context.Context, n int, networks ...string) (cost, error) {
+func (c *creator) raw(ctx context.Context, n int, networks ...string) (effort, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	s := newBareService(c.engines, n, networks)
 	all, err := c.measure(ctx, n, func() error { return s.start(ctx) })
 	if err != nil {
-		return cost{}, err
+		return effort{}, err
 	}
 	return all, s.remove(ctx)
 }

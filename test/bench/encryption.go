@@ -30,7 +30,7 @@ func benchEncryption(ctx context.Context, l *lab.Lab, o netOptions) (err error) 
 	if err != nil {
 		return err
 	}
-	raw, err := b.tunnel("node1", "node2")
+	raw, err := b.tunnel(rawEnd{MTU: rawMTU}, "node1", "node2")
 	if err != nil {
 		return fmt.Errorf("WireGuard between nodes: %w", err)
 	}
@@ -61,12 +61,7 @@ func benchEncryption(ctx context.Context, l *lab.Lab, o netOptions) (err error) 
 			against: []string{rawNodes, acrossNodes, byVXLAN},
 		},
 	}
-	results := map[string][]float64{}
-	if err := b.measure(ctx, ways, results); err != nil {
-		return err
-	}
-	b.print(ways, results)
-	return nil
+	return b.compare(ctx, ways)
 }
 
 // pair is two containers on their own network.
@@ -100,15 +95,20 @@ const (
 type rawEnd struct {
 	Device wireguard.Device
 	Far    netip.Addr // address of the other end inside the tunnel
+	MTU    int
+	// Program creates the device, or is "" for the implementation that meshd uses on this kernel.
+	Program string
 }
+
+// rawInside has the addresses of the two ends. They are reserved for documentation (RFC 5737).
+var rawInside = []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")}
 
 // rawTunnel has the address of the tunnel's far end and the name of the WireGuard implementation.
 type rawTunnel struct{ addr, kind string }
 
-// tunnel creates a WireGuard tunnel between two nodes. It is removed with the lab.
-func (b *netBench) tunnel(nodes ...string) (t rawTunnel, err error) {
-	inside := []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")} // reserved for documentation: RFC 5737
-	var ends [2]rawEnd
+// tunnel creates a WireGuard tunnel between two nodes, whose ends have the MTU and the program of like. It is removed with the lab.
+func (b *netBench) tunnel(like rawEnd, nodes ...string) (t rawTunnel, err error) {
+	inside, ends := rawInside, [2]rawEnd{like, like}
 	var keys [2]wireguard.Key
 	for i := range ends {
 		own, err := wireguard.OpenKeyring("", rawPort) // in memory only
@@ -118,7 +118,7 @@ func (b *netBench) tunnel(nodes ...string) (t rawTunnel, err error) {
 		if _, err := own.Follow(0, time.Now()); err != nil {
 			return t, err
 		}
-		keys[i], ends[i] = own.Public()[0].Key, rawEnd{Device: own.Devices()[0], Far: inside[1-i]}
+		keys[i], ends[i].Device, ends[i].Far = own.Public()[0].Key, own.Devices()[0], inside[1-i]
 		ends[i].Device.Name, ends[i].Device.Addr = rawName, inside[i]
 	}
 	for i, e := range ends {
@@ -152,7 +152,7 @@ func (b *netBench) makeEnd(node string, e rawEnd) (kind string, err error) {
 	return strings.TrimSpace(out.String()), nil
 }
 
-// makeRaw creates the tunnel end that it reads from stdin and prints the WireGuard implementation, which is the one that meshd uses on this kernel.
+// makeRaw creates the tunnel end that it reads from stdin and prints the WireGuard implementation.
 func makeRaw([]string) error {
 	var e rawEnd
 	if err := gob.NewDecoder(os.Stdin).Decode(&e); err != nil {
@@ -164,11 +164,16 @@ func makeRaw([]string) error {
 	}
 	defer links.Close()
 	kind := "the kernel's WireGuard"
-	err = links.PutWireGuard(rawName, rawMTU)
+	if e.Program != "" { // it returns when the device exists
+		kind, err = e.Program, exec.CommandContext(context.Background(), e.Program, rawName).Run()
+	}
+	if err == nil {
+		err = links.PutWireGuard(rawName, e.MTU)
+	}
 	if errors.Is(err, link.ErrNoWireGuard) {
 		kind = "wireguard-go"
-		if err = wireguard.Start(rawName, rawMTU); err == nil {
-			err = links.PutWireGuard(rawName, rawMTU) // sets the device up
+		if err = wireguard.Start(rawName, e.MTU); err == nil {
+			err = links.PutWireGuard(rawName, e.MTU) // sets the device up
 		}
 	}
 	if err != nil {

@@ -13,11 +13,10 @@
 //	                first start and the restart of a task with a volume
 //	bench deploy    from a finished build until all nodes serve it: Docker Swarm
 //	                with a registry, and meshd without
-//	bench net       throughput, round trips and new connections between containers,
-//	                through a VIP and a published port, against the bare nodes
-//	                and Docker Swarm's own overlay
-//	bench policy    the same figures in a cluster with 10,000 rules, against one
-//	                without any
+//	bench net       the CPU time for packets on each path, against the bare nodes,
+//	                plain Docker and Docker Swarm; and the throughput of a stream
+//	bench vpn       a stream between tasks whose nodes are in a VPN, against one
+//	                between the nodes
 //	bench encryption
 //	                one stream and eight, round trips and new connections on an
 //	                encrypted network, against a clear one and a bare WireGuard
@@ -41,7 +40,7 @@
 //	                backups against restic alone
 //
 // With -base, create, swarm and net also measure another build of meshd, and fail if this
-// one is worse by more than the noise of the run.
+// one is worse by more than the noise of the run, or for net by 10 %.
 package main
 
 import (
@@ -91,10 +90,9 @@ type benchmark struct {
 func run(ctx context.Context) error {
 	rounds := flag.Int("rounds", 7, "number of measurements per figure")
 	meshd := flag.String("meshd", "bin/meshd", "path of the daemon to measure")
-	base := flag.String("base", "", "create, swarm, net: directory with meshd and meshd-http of a build to compare with")
+	base := flag.String("base", "", "create, swarm, net, vpn: directory with meshd and meshd-http of a build to compare with")
 	image := flag.String("image", "build/sample.tar", "image of the containers")
 	sample := flag.String("sample", "bin/sample", "path of the program that runs on the nodes themselves")
-	services := flag.Int("services", 1000, "net: number of services to add for the last rows")
 	tasks := flag.Int("tasks", 10, "swarm: number of tasks of the service that is updated and loses tasks")
 	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: "+
 		"create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup, recovery; "+
@@ -108,20 +106,20 @@ func run(ctx context.Context) error {
 	if flag.Arg(0) == "scale" {
 		return benchScale(ctx, *base, *rounds, flag.Args()[1:])
 	}
-	options := netOptions{rounds: *rounds, services: *services, sample: *sample, meshd: *meshd, image: *image}
+	options := netOptions{rounds: *rounds, sample: *sample, meshd: *meshd, image: *image}
 	measure, ok := map[string]benchmark{
 		"address":    {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchAddress(ctx, l, options) }},
 		"steady":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchSteady(ctx, l, options) }},
 		"create":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchCreate(ctx, l, options, *figures) }},
 		"deploy":     {*nodes, 1, func(ctx context.Context, l *lab.Lab) error { return benchDeploy(ctx, l, options, *registry) }},
-		"net":        {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchNet(ctx, l, options) }},
 		"encryption": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchEncryption(ctx, l, options) }},
 		"failover":   {failoverNodes, 3, func(ctx context.Context, l *lab.Lab) error { return benchFailover(ctx, l, *rounds, *sample) }},
-		"policy": {3, 1, func(ctx context.Context, with *lab.Lab) error {
-			return benchmark{nodes: 3, managers: 1}.inLab(ctx, "benchopen", *meshd, *image, func(ctx context.Context, without *lab.Lab) error {
-				return benchPolicy(ctx, with, without, options)
+		"net": {3, 1, func(ctx context.Context, l *lab.Lab) error {
+			return benchmark{nodes: 3, managers: 1}.inLab(ctx, "benchruled", *meshd, *image, func(ctx context.Context, ruled *lab.Lab) error {
+				return benchNet(ctx, l, ruled, options)
 			})
 		}},
+		"vpn": {2, 1, func(ctx context.Context, l *lab.Lab) error { return benchVPN(ctx, l, options) }},
 		"swarm": {*nodes, 1, func(ctx context.Context, l *lab.Lab) error {
 			return benchSwarm(ctx, l, rivalOptions{options, *tasks, *figures})
 		}},
@@ -137,14 +135,14 @@ func run(ctx context.Context) error {
 		"volumes":     {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
 	}[flag.Arg(0)]
 	if !ok {
-		return errors.New("name a benchmark: address, steady, connections, create, deploy, devices, net, policy, encryption, failover, " +
-			"primary, responses, scale, sleep, socket, swarm, turnover or volumes")
+		return errors.New("name a benchmark: address, steady, connections, create, deploy, devices, net, encryption, failover, " +
+			"primary, responses, scale, sleep, socket, swarm, turnover, volumes or vpn")
 	}
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
 	}
-	if !slices.Contains([]string{"create", "swarm", "net"}, flag.Arg(0)) || *rounds < minRounds {
-		return fmt.Errorf("-base needs the benchmark create, swarm or net, and at least %d rounds", minRounds)
+	if !slices.Contains([]string{"create", "swarm", "net", "vpn"}, flag.Arg(0)) || *rounds < minRounds {
+		return fmt.Errorf("-base needs the benchmark create, swarm, net or vpn, and at least %d rounds", minRounds)
 	}
 	return measure.inLab(ctx, "benchbase", filepath.Join(*base, "meshd"), *image, func(ctx context.Context, l *lab.Lab) error {
 		options.base = l
@@ -164,7 +162,7 @@ func (b benchmark) inLab(ctx context.Context, purpose, meshd, image string, use 
 	defer os.RemoveAll(dir)
 	everywhere, there := "--prefer-offline-images", "" // the lab's engines use no registry
 	switch flag.Arg(0) {
-	case "net", "policy", "encryption":
+	case "net", "encryption":
 		there = "--direct-routing=off"
 	case "connections":
 		there = smallLimit
@@ -179,7 +177,10 @@ func (b benchmark) inLab(ctx context.Context, purpose, meshd, image string, use 
 	if err := labname.Clear(ctx, name); err != nil {
 		return err
 	}
-	l, err := lab.Up(ctx, lab.Options{Name: name, Nodes: b.nodes, Managers: b.managers, Meshd: runs, Progress: os.Stderr})
+	l, err := lab.Up(ctx, lab.Options{
+		Name: name, Nodes: b.nodes, Managers: b.managers, Meshd: runs, Progress: os.Stderr,
+		EngineBridge: flag.Arg(0) == "net", Bare: flag.Arg(0) == "vpn",
+	})
 	defer func() {
 		err = errors.Join(err, lab.Down(context.WithoutCancel(ctx), name, os.Stderr))
 	}()

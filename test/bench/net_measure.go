@@ -11,6 +11,16 @@ import (
 	"strings"
 )
 
+// compare measures the paths between real processes, and prints the results.
+func (b *netBench) compare(ctx context.Context, ways []way) error {
+	results := map[string][]float64{}
+	if err := b.measure(ctx, ways, results); err != nil {
+		return err
+	}
+	b.print(ways, results)
+	return nil
+}
+
 // measure measures the paths alternately, so that other load on the machine affects all of them alike.
 func (b *netBench) measure(ctx context.Context, ways []way, results map[string][]float64) error {
 	ways = slices.Clone(ways)
@@ -40,9 +50,6 @@ func (b *netBench) once(w way, m mode) (float64, error) {
 	args := []string{b.sample}
 	if w.pid != 0 {
 		args = []string{"nsenter", "-t", strconv.Itoa(w.pid), "-n", "-m", "/bin/sample"}
-	}
-	if w.netns != "" {
-		args = inNetns(w.netns, b.sample)
 	}
 	args = append(args, "bench-client", "-mode", m.name, "-streams", strconv.Itoa(m.streams), "-for", b.duration.String())
 	if w.message != "" {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
@@ -15,8 +14,9 @@ import (
 
 // instance is a service with one task.
 type instance struct {
-	addr, vip string
-	pid       int
+	addr, addr6, vip string
+	pid              int
+	netns            string // the file of its network namespace, if it is needed
 }
 
 // replicas returns the spec of a service with n tasks on the current network.
@@ -33,18 +33,7 @@ func (b *netBench) replicas(name string, n int, args ...string) swarm.ServiceSpe
 }
 
 func (b *netBench) service(ctx context.Context, name, node string, args ...string) (instance, error) {
-	spec := b.replicas(name, 1, args...)
-	switch name {
-	case "returning":
-		spec.Labels = map[string]string{"mesh.ingress": "dsr"}
-		spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{Protocol: network.TCP, TargetPort: netPort, PublishedPort: returning}}}
-	case "far":
-		spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{
-			{Protocol: network.TCP, TargetPort: netPort, PublishedPort: published},
-			{Protocol: network.TCP, TargetPort: netPort, PublishedPort: onHost, PublishMode: swarm.PortConfigPublishModeHost},
-		}}
-	}
-	return b.start(ctx, spec, node)
+	return b.start(ctx, b.replicas(name, 1, args...), node)
 }
 
 // start creates a service with one task on the given node and waits until it runs.
@@ -71,7 +60,7 @@ func (b *netBench) start(ctx context.Context, spec swarm.ServiceSpec, node strin
 		}
 		for _, a := range task.NetworksAttachments {
 			if a.Network.ID == b.network {
-				out.addr = a.Addresses[0].Addr().String()
+				out.addr, out.addr6 = a.Addresses[0].Addr().String(), a.Addresses[len(a.Addresses)-1].Addr().String()
 			}
 		}
 		out.pid, err = b.pid(limited, node, seen.ContainerStatus.ContainerID)
@@ -82,7 +71,7 @@ func (b *netBench) start(ctx context.Context, spec swarm.ServiceSpec, node strin
 	}
 	r, err := b.api.ServiceInspect(ctx, created.ID, client.ServiceInspectOptions{})
 	for _, v := range r.Service.Endpoint.VirtualIPs {
-		if v.NetworkID == b.network {
+		if v.NetworkID == b.network && v.Addr.Addr().Is4() {
 			out.vip = v.Addr.Addr().String()
 		}
 	}

@@ -3,9 +3,7 @@ package main
 import (
 	"context"
 	"errors"
-	"net"
 	"os"
-	"strconv"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
@@ -15,29 +13,32 @@ import (
 	"github.com/meshd/meshd/test/support/labname"
 )
 
-// besideSwarm starts two containers on an overlay network of Docker Swarm, on two nodes, and returns the path between them. Virtual addresses
-// of Docker Swarm are not measured, because they need IPVS, which not every kernel has. The caller must call end even after an error.
-func (b *netBench) besideSwarm(ctx context.Context) (_ []way, end func() error, err error) {
-	l, end, err := engineLab(ctx, 2, b.netOptions)
+// swarmPair is two containers on an overlay network of Docker Swarm, on two nodes.
+type swarmPair struct {
+	pair
+	lab *lab.Lab
+}
+
+// besideSwarm starts a swarmPair. Virtual addresses of Docker Swarm are not measured, because they need IPVS, which not every kernel has.
+// The caller must call end even after an error.
+func besideSwarm(ctx context.Context, o netOptions) (p swarmPair, end func() error, err error) {
+	p.lab, end, err = engineLab(ctx, 2, o)
 	if err != nil {
-		return nil, end, err
+		return p, end, err
 	}
-	engines, err := enginesOf(ctx, l)
+	engines, err := enginesOf(ctx, p.lab)
 	if err != nil {
-		return nil, end, err
+		return p, end, err
 	}
-	if _, err := engines[0].NetworkCreate(ctx, "theirs", client.NetworkCreateOptions{Driver: "overlay", Scope: "swarm", Attachable: true}); err != nil {
-		return nil, end, err
+	host := &container.HostConfig{NetworkMode: "theirs"}
+	_, err = engines[0].NetworkCreate(ctx, "theirs", client.NetworkCreateOptions{Driver: "overlay", Scope: "swarm", Attachable: true})
+	if err == nil {
+		p.far, err = runOn(ctx, p.lab, "node2", host)
 	}
-	far, _, err := runOn(ctx, engines[1], "sample", "bench-serve")
-	if err != nil {
-		return nil, end, err
+	if err == nil {
+		p.caller, err = runOn(ctx, p.lab, "node1", host)
 	}
-	_, pid, err := runOn(ctx, engines[0], "sleep")
-	return []way{{
-		name: "Docker Swarm's overlay, across nodes", node: "node1", pid: pid, lab: l,
-		target: net.JoinHostPort(far, strconv.Itoa(netPort)), against: []string{bareNodes, acrossNodes},
-	}}, end, err
+	return p, end, err
 }
 
 // engineLab creates a lab with a cluster of Docker Swarm, without meshd, and loads the image on each node. The caller must call end even after an error.
@@ -86,15 +87,19 @@ func enginesOf(ctx context.Context, l *lab.Lab) ([]*client.Client, error) {
 	return engines, nil
 }
 
-// runOn starts a container on Docker's overlay network.
-func runOn(ctx context.Context, engine *client.Client, args ...string) (addr string, pid int, err error) {
-	created, err := engine.ContainerCreate(ctx, client.ContainerCreateOptions{
-		Config:           &container.Config{Image: benchImage, Cmd: args},
-		HostConfig:       &container.HostConfig{NetworkMode: "theirs"},
-		NetworkingConfig: &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{"theirs": {}}},
-	})
+// runOn starts a server in a plain container.
+func runOn(ctx context.Context, l *lab.Lab, node string, host *container.HostConfig) (instance, error) {
+	engine, err := l.EngineClient(node)
 	if err != nil {
-		return "", 0, err
+		return instance{}, err
+	}
+	config := &container.Config{Image: benchImage, Cmd: []string{"sample", "bench-serve"}, ExposedPorts: network.PortSet{}}
+	for port := range host.PortBindings {
+		config.ExposedPorts[port] = struct{}{}
+	}
+	created, err := engine.ContainerCreate(ctx, client.ContainerCreateOptions{Config: config, HostConfig: host})
+	if err != nil {
+		return instance{}, err
 	}
 	// A worker receives the network from the managers when the first container needs it, which takes a moment.
 	limited, cancel := context.WithTimeout(ctx, limit)
@@ -105,11 +110,13 @@ func runOn(ctx context.Context, engine *client.Client, args ...string) (addr str
 		return last == nil, nil
 	})
 	if err != nil {
-		return "", 0, errors.Join(err, last)
+		return instance{}, errors.Join(err, last)
 	}
 	c, err := engine.ContainerInspect(ctx, created.ID, client.ContainerInspectOptions{})
 	if err != nil {
-		return "", 0, err
+		return instance{}, err
 	}
-	return c.Container.NetworkSettings.Networks["theirs"].IPAddress.String(), c.Container.State.Pid, nil
+	addr := c.Container.NetworkSettings.Networks[string(host.NetworkMode)].IPAddress
+	netns, err := containerNetns(ctx, l, node, c.Container.State.Pid)
+	return instance{addr: addr.String(), pid: c.Container.State.Pid, netns: netns}, err
 }

@@ -33,12 +33,6 @@ func (t *table) add(row, column string, value float64) {
 	t.values[row][column] = append(t.values[row][column], value)
 }
 
-// setBuilds adds a row with all rounds of both builds.
-func (t *table) setBuilds(row string, base, ours []float64) {
-	t.rows = append(t.rows, row)
-	t.values[row] = map[string][]float64{baseName: base, ourName: ours}
-}
-
 // print writes a row with the median and range of each column, the median of the ratios of the second column to the first, and the goal.
 func (t *table) print(w io.Writer) {
 	fmt.Fprintf(w, "| | %s | %s | ratio | goal |\n|---|---|---|---|---|\n", t.columns[0], t.columns[1])

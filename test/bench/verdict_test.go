@@ -71,3 +71,9 @@ func TestStudentT(t *testing.T) {
 		}
 	}
 }
+
+// setBuilds adds a row with all rounds of both builds.
+func (t *table) setBuilds(row string, base, ours []float64) {
+	t.rows = append(t.rows, row)
+	t.values[row] = map[string][]float64{baseName: base, ourName: ours}
+}

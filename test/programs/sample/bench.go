@@ -17,7 +17,6 @@ import (
 // The first byte of a connection selects the measurement.
 const (
 	benchStream  = 's' // the server discards the data
-	benchFetch   = 'f' // the server sends data until the client closes the connection
 	benchEcho    = 'e' // the server returns the data
 	benchConnect = 'c' // the server sends one byte
 )
@@ -67,12 +66,6 @@ func benchAnswer(conn net.Conn) error {
 				return err
 			}
 		}
-	case benchFetch:
-		for {
-			if _, err := conn.Write(buffer); err != nil {
-				return err
-			}
-		}
 	case benchEcho:
 		for {
 			n, err := conn.Read(buffer)
@@ -94,7 +87,7 @@ func benchAnswer(conn net.Conn) error {
 // benchClient prints the rate per second of bytes, round trips, connections or answers of the resolver, sequentially or with several streams.
 func benchClient(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("bench-client", flag.ContinueOnError)
-	mode := flags.String("mode", "stream", "stream, download, echo, connect or lookup")
+	mode := flags.String("mode", "stream", "stream, echo, connect or lookup")
 	last := flags.Duration("for", time.Second, "duration")
 	streams := flags.Int("streams", 1, "number of concurrent streams")
 	message := flags.String("message", ".", "what echo sends")
@@ -102,10 +95,10 @@ func benchClient(ctx context.Context, args []string) error {
 		return err
 	}
 	run, ok := map[string]func(context.Context, string, time.Time) (int, error){
-		"stream": streamFor, "download": downloadFor, "echo": echoed(*message).echoFor, "connect": connectFor, "lookup": lookupFor,
+		"stream": streamFor, "echo": echoed(*message).echoFor, "connect": connectFor, "lookup": lookupFor,
 	}[*mode]
 	if flags.NArg() != 1 || !ok || *streams < 1 {
-		return errors.New("usage: sample bench-client [-mode stream|download|echo|connect|lookup] [OPTIONS] HOST:PORT|NAME")
+		return errors.New("usage: sample bench-client [-mode stream|echo|connect|lookup] [OPTIONS] HOST:PORT|NAME")
 	}
 	start := time.Now()
 	var done atomic.Int64
@@ -158,26 +151,6 @@ func streamFor(ctx context.Context, address string, end time.Time) (bytes int, e
 	}
 	_, err = io.Copy(io.Discard, conn)
 	return bytes, err
-}
-
-func downloadFor(ctx context.Context, address string, end time.Time) (bytes int, err error) {
-	conn, err := benchDial(ctx, address, benchFetch)
-	if err != nil {
-		return 0, err
-	}
-	defer conn.Close()
-	if err := conn.SetReadDeadline(end.Add(defaultTimeout)); err != nil {
-		return 0, err
-	}
-	buffer := make([]byte, streamBuffer)
-	for time.Now().Before(end) {
-		n, err := conn.Read(buffer)
-		if err != nil {
-			return 0, err
-		}
-		bytes += n
-	}
-	return bytes, nil
 }
 
 // echoed is the message of a round trip.
