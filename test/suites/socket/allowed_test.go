@@ -49,7 +49,7 @@ var allowed = map[string]func(difference) bool{
 		// A request without a version counts as one for the newest.
 		newer := d.version == "" && (d.path == "/volumes/prune" || d.path == "/networks/create" && d.meshd["status"] == "409")
 		return slices.Contains([]string{"header Api-Version", "body.ApiVersion", "body.MinAPIVersion"}, d.name) || d.manner == http2 || newer ||
-			d.says("Maximum supported API version is 1.52") || d.says("Minimum supported API version is 1.24")
+			d.meshd["status"] == "400" && slices.Contains([]string{"/v1.11", "/v1.23", "/v1.99", "/v2.0"}, d.version)
 	},
 	"the cluster's part": func(d difference) bool { // see also withoutCluster
 		return d.name == "header Swarm"
