@@ -26,6 +26,8 @@ type hostInfo struct {
 	bridges []int
 	// layer3 are the indexes of other programs' devices without an Ethernet header, such as those of VPNs. Clients reach the node there, too.
 	layer3 []int
+	// inVPN says that the node's own address is on such a device.
+	inVPN bool
 	// source is the address that this node advertises, if the machine has it. Behind NAT it is invalid.
 	source netip.Addr
 	// mtu is the underlay's MTU in bytes.

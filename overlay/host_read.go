@@ -58,7 +58,7 @@ func (k *linuxKernel) underlay(host *hostInfo, devices map[int]link.Device, loca
 	}
 	host.source = k.source
 	if i := slices.IndexFunc(k.outside, func(index int) bool { return devices[index].Uplink() }); i >= 0 {
-		host.mtu = devices[k.outside[i]].MTU
+		host.mtu, host.inVPN = devices[k.outside[i]].MTU, !devices[k.outside[i]].Ethernet
 	}
 	for _, index := range slices.Concat(k.outside, k.addressed) {
 		if d := devices[index]; d.Uplink() && d.Ethernet && !slices.Contains(host.underlay, index) {

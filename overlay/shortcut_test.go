@@ -63,6 +63,32 @@ func (l *lab) pair() (a, b *container) {
 	return a, b
 }
 
+// exchangeDatagrams sends datagrams back and forth between the containers of pair. Each must arrive, since nothing repeats it.
+func (l *lab) exchangeDatagrams(a, b *container, size int) {
+	l.t.Helper()
+	var ends [2]net.Conn
+	addrs := [2]*net.UDPAddr{{IP: net.IPv4(10, 0, 1, 2), Port: 9000}, {IP: net.IPv4(10, 0, 1, 3), Port: 9000}}
+	for i, ns := range []string{a.ns, b.ns} {
+		l.within(ns, func() (err error) {
+			ends[i], err = net.DialUDP("udp", addrs[i], addrs[1-i])
+			return err
+		})
+		defer ends[i].Close()
+		l.check(ends[i].SetDeadline(time.Now().Add(patience)))
+	}
+	got := make([]byte, size+1)
+	for i := range 100 {
+		sent := strings.Repeat(string(rune('a'+i%26)), size)
+		_, err := ends[i%2].Write([]byte(sent))
+		l.check(err)
+		n, err := ends[1-i%2].Read(got)
+		l.check(err)
+		if string(got[:n]) != sent {
+			l.t.Fatalf("datagram %d has arrived as %.20q, with %d of %d bytes", i, got[:n], n, size)
+		}
+	}
+}
+
 // Busy connections bypass the VXLAN device. A node without eBPF checks their headers with the kernel's code, as earlier versions do.
 func TestShortcut(t *testing.T) {
 	need.Programs(t, "ethtool")
@@ -105,6 +131,12 @@ func TestShortcut(t *testing.T) {
 					_, out, lossless := talk(20000)
 					return out && lossless
 				})
+				for _, size := range []int{1, 1400} {
+					eventually.True(l.t, fmt.Sprint("datagrams of ", size, " bytes take the shortcut with offloads ", offloads), func() bool {
+						in, out := a.shortcuts(func() { l.exchangeDatagrams(a, b, size) })
+						return in && out
+					})
+				}
 			}
 			need.Kernel(t, need.IPsecPolicies)
 			a.node.xfrm("add proto udp dir out tmpl proto esp mode transport level use") // without keys, packets leave unencrypted
@@ -114,6 +146,36 @@ func TestShortcut(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A container may pass a merged packet on, also into a tunnel of its own. The segments must have the size that they had before.
+func TestMergedPacketsCanBeForwarded(t *testing.T) {
+	need.Programs(t, "ethtool")
+	parallel(t)
+	l := newLab(t, 2)
+	a, b := l.pair()
+	behind := l.nodes[1].container().ns
+	l.sh("ip", "-n", b.ns, "link", "add", "inner", "up", "type", "veth", "peer", "name", "eth9", "netns", behind)
+	const end = `ip address add 198.51.100.$1/24 dev $0; ip link set $0 mtu 2000 up; ethtool -K $0 tx off >/dev/null
+		ip link add nested up mtu 1450 type vxlan id 1 remote 198.51.100.$((3 - $1)) dstport 4790; ip address add 192.0.2.$1/24 dev nested
+		`
+	l.sh("ip", "netns", "exec", behind, "sh", "-ec", end+"ip route add default via 192.0.2.1", "eth9", "2")
+	l.sh("ip", "netns", "exec", b.ns, "sh", "-ec", end+`echo 1 >/proc/sys/net/ipv4/ip_forward
+		nft 'table ip t { chain c { type nat hook prerouting priority 0; tcp dport 7 dnat to 192.0.2.2; }; }'`, "inner", "1")
+	l.sh("ip", "netns", "exec", a.ns, "sh", "-c", "echo 0 >/proc/sys/net/ipv4/tcp_early_retrans")
+	l.echo(behind)
+	c, err := dial(a.ns, "tcp", "10.0.1.3:7", patience)
+	l.check(err)
+	defer c.Close()
+	_, err = fmt.Fscanln(c, new(string))
+	l.check(err)
+	eventually.True(l.t, "long packets pass the container without loss", func() bool {
+		before := l.resent(a.ns)
+		for range 20 {
+			l.check(exchange(c, 20000))
+		}
+		return l.resent(a.ns) == before
+	})
 }
 
 // The programs keep 1,024 decisions. Connections that share a place must not get each other's packets.

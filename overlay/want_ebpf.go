@@ -35,6 +35,9 @@ func wantEBPF(s State, host hostInfo) object.Set {
 	if host.active && host.source.IsValid() {
 		w[object.OuterSource{}] = datapath.AddrOf(host.source)
 	}
+	if host.active && host.inVPN {
+		switchOn(w, datapath.SwitchChecksum)
+	}
 	wantUntracked(w, s, host)
 	wantSender(w, s, host)
 	return w
@@ -127,7 +130,7 @@ func wantDirect(w object.Set, s State, host hostInfo) {
 			}
 		}
 		w[object.OnLink{Addr: datapath.AddrOf(p.Addr)}] = on
-		w[object.Switches{}] = directSwitches(host)
+		switchOn(w, directSwitches(host))
 		if host.direct(p) {
 			w[object.Direct{Addr: datapath.AddrOf(p.Addr)}] = uint32(path.Ifindex)
 		}
@@ -145,17 +148,20 @@ func directSwitches(host hostInfo) uint32 {
 // If it has policies for the tunnel's packets, these take no shortcut.
 func wantOutput(w object.Set, s State, host hostInfo) {
 	if host.ipsec && host.active {
-		switches, _ := w[object.Switches{}].(uint32)
-		w[object.Switches{}] = switches | datapath.SwitchIPsec
+		switchOn(w, datapath.SwitchIPsec)
 	}
 	if !host.output {
 		return
 	}
 	for _, g := range s.gateways() {
 		w[object.Output{V6: is6(g.addr)}] = object.Present{}
-		switches, _ := w[object.Switches{}].(uint32)
-		w[object.Switches{}] = switches | datapath.SwitchOutput
+		switchOn(w, datapath.SwitchOutput)
 	}
+}
+
+func switchOn(w object.Set, switches uint32) {
+	others, _ := w[object.Switches{}].(uint32)
+	w[object.Switches{}] = others | switches
 }
 
 // wantEncryption adds the objects that route packets into and out of WireGuard devices.

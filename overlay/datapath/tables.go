@@ -98,12 +98,14 @@ const AnswerNoted uint64 = 1
 
 // The switches. SwitchDirect says that Datapath.OnLink may have entries, SwitchAnswer that probes of those
 // peers are answered, and SwitchOutput that answers of published ports take the kernel's output path
-// (bpf/hook.h). SwitchIPsec says that all packets of the tunnel must pass the kernel's IPsec policies.
+// (bpf/hook.h). SwitchIPsec says that all packets of the tunnel must pass the kernel's IPsec policies, and SwitchChecksum
+// that they need a UDP checksum.
 const (
-	SwitchDirect uint32 = 1
-	SwitchAnswer uint32 = 2
-	SwitchOutput uint32 = 4
-	SwitchIPsec  uint32 = 8
+	SwitchDirect   uint32 = 1
+	SwitchAnswer   uint32 = 2
+	SwitchOutput   uint32 = 4
+	SwitchIPsec    uint32 = 8
+	SwitchChecksum uint32 = 16
 )
 
 // How packets of an encrypted network travel: in the tunnel inside WireGuard, or directly in WireGuard.

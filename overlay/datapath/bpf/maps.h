@@ -230,6 +230,7 @@ struct {
 #define SWITCH_ANSWER 2 /* peers may send direct frames if they arrive: answer their probes */
 /* SWITCH_OUTPUT: see hook.h. */
 #define SWITCH_IPSEC 8 /* the host has IPsec policies, so the tunnel's packets take no shortcut */
+#define SWITCH_CHECKSUM 16 /* the tunnel runs in a VPN, and wireguard-go merges only UDP packets that have a checksum */
 
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);

@@ -33,7 +33,7 @@ static __always_inline int tunnel(struct __sk_buff *skb, __u32 vni, const struct
 {
 	struct config *c = config();
 	struct bpf_tunnel_key key = {};
-	__u64 flags = BPF_F_ZERO_CSUM_TX;
+	__u64 flags = BPF_F_ZERO_CSUM_TX, omitted = 0;
 
 	if (!c || !c->vxlan_ifindex)
 		return drop(DROP_NO_TUNNEL);
@@ -54,13 +54,16 @@ static __always_inline int tunnel(struct __sk_buff *skb, __u32 vni, const struct
 		if (sent >= 0)
 			return sent;
 		key.remote_ipv4 = bpf_ntohl(node->w[3]);
+		if (switched(SWITCH_CHECKSUM))
+			omitted = BPF_F_ZERO_CSUM_TX;
 	} else {
 		__builtin_memcpy(key.remote_ipv6, node->w, 16);
 		/* UDP over IPv6 must have a checksum (RFC 8200). */
 		flags = BPF_F_TUNINFO_IPV6;
 		clamp_narrow(skb);
 	}
-	if (bpf_skb_set_tunnel_key(skb, &key, sizeof(key), flags) && bpf_skb_set_tunnel_key(skb, &key, KEY_WITHOUT_SOURCE, flags))
+	/* If nftables sets the source, there can be no checksum. */
+	if (bpf_skb_set_tunnel_key(skb, &key, sizeof(key), flags & ~omitted) && bpf_skb_set_tunnel_key(skb, &key, KEY_WITHOUT_SOURCE, flags))
 		return drop(DROP_NO_TUNNEL);
 	return bpf_redirect(c->vxlan_ifindex, 0);
 }

@@ -102,22 +102,33 @@ static __always_inline int wrap(struct __sk_buff *skb, struct departure *d)
 	return bpf_redirect(d->ifindex, 0);
 }
 
-/* send_short tunnels a TCP packet like the one before it. It returns a negative number if the kernel must do that. */
+/* longest_segment returns the length of the longest IP packet that a TCP or UDP packet becomes on the wire, or zero for other packets. */
+static __always_inline __u32 longest_segment(const struct __sk_buff *skb, const struct iphdr *ip)
+{
+	const struct tcp *tcp = (void *)(ip + 1);
+
+	if (ip->ihl != 5 || ip->frag_off & FRAGMENTED || (ip->protocol != IPPROTO_TCP && ip->protocol != IPPROTO_UDP))
+		return 0;
+	if (!skb->gso_size)
+		return skb->len - ETH_HLEN;
+	/* A batch of datagrams shares the cost of the kernel's way. */
+	if (ip->protocol != IPPROTO_TCP || (void *)(tcp + 1) > (void *)(long)skb->data_end)
+		return 0;
+	return sizeof(*ip) + (tcp->offset >> 4) * 4 + skb->gso_size;
+}
+
+/* send_short tunnels a TCP or UDP packet like the one before it. It returns a negative number if the kernel must do that. */
 static __noinline int send_short(struct __sk_buff *skb, __u32 vni, __be32 node)
 {
-	void *data = (void *)(long)skb->data;
-	struct iphdr *ip = data + ETH_HLEN;
-	struct tcp *tcp = (void *)(ip + 1);
+	struct iphdr *ip = (void *)(long)skb->data + ETH_HLEN;
 	__u32 zero = 0, *mtu = bpf_map_lookup_elem(&mesh_mtu, &zero), longest, hash, place;
 	struct departure *d;
 	__u8 ecn;
 
-	if ((void *)(tcp + 1) > (void *)(long)skb->data_end || skb->protocol != bpf_htons(ETH_P_IP) || skb->vlan_present)
+	if ((void *)(ip + 1) > (void *)(long)skb->data_end || skb->protocol != bpf_htons(ETH_P_IP) || skb->vlan_present)
 		return -1;
-	if (ip->ihl != 5 || ip->protocol != IPPROTO_TCP || ip->frag_off & FRAGMENTED)
-		return -1;
-	longest = skb->gso_size ? sizeof(*ip) + (tcp->offset >> 4) * 4 + skb->gso_size : skb->len - ETH_HLEN;
-	if (!mtu || longest > *mtu)
+	longest = longest_segment(skb, ip);
+	if (!longest || !mtu || longest > *mtu)
 		return -1; /* the kernel sends fragments */
 	ecn = ip->tos & ECN;
 	hash = bpf_get_hash_recalc(skb);
@@ -162,7 +173,7 @@ int to_underlay(struct __sk_buff *skb)
 #define ARRIVALS 256  /* of each processor */
 #define TICKET 0x8000 /* set in tc_index of packets that arrive */
 
-/* Longer packets are probably part of a stream, and the VXLAN device merges them (GRO). That saves more than the shortcut. */
+/* Longer TCP packets are probably part of a stream, and the VXLAN device merges them (GRO). That saves more than the shortcut. */
 #define LONGEST_SHORT 1200
 
 /* The last packet of a peer and network that was left to the kernel. */
@@ -188,13 +199,22 @@ static __always_inline struct arrival *arrival_of(__be32 from, __u32 vni)
 	return bpf_map_lookup_elem(&mesh_arrivals, &place);
 }
 
+static __always_inline __u8 inner_protocol(struct __sk_buff *skb)
+{
+	__u8 protocol = 0;
+
+	bpf_skb_load_bytes(skb, OUTER_LEN + offsetof(struct iphdr, protocol), &protocol, 1);
+	return protocol;
+}
+
 /* is_short reports whether the kernel would do no more with the packet than remove its headers. */
-static __always_inline int is_short(const struct __sk_buff *skb, const struct outer *o)
+static __always_inline int is_short(struct __sk_buff *skb, const struct outer *o)
 {
 	__u32 length = skb->len - ETH_HLEN;
 
-	/* A merged packet would keep the offloads of a tunnel, and could not be forwarded. */
-	if (skb->gso_size || length > LONGEST_SHORT || (o->ip.tos & ECN) == ECN)
+	if ((o->ip.tos & ECN) == ECN)
+		return 0;
+	if (skb->gso_size ? inner_protocol(skb) != IPPROTO_TCP : length > LONGEST_SHORT && inner_protocol(skb) != IPPROTO_UDP)
 		return 0;
 	return bpf_ntohs(o->ip.tot_len) == length && bpf_ntohs(o->udp.len) == length - sizeof(o->ip) && !ip_sum(&o->ip);
 }
@@ -202,12 +222,22 @@ static __always_inline int is_short(const struct __sk_buff *skb, const struct ou
 /* can_be_refused reports whether network policy could replace the unwrapped packet. Not every packet can grow: see resize. */
 static __always_inline int can_be_refused(struct __sk_buff *skb)
 {
-	__u8 protocol = 0;
-
 	if (skb->len >= OUTER_LEN + sizeof(struct unreachable) || !required_stages())
 		return 1;
-	bpf_skb_load_bytes(skb, OUTER_LEN + offsetof(struct iphdr, protocol), &protocol, 1);
-	return protocol == IPPROTO_TCP || !bpf_skb_change_tail(skb, skb->len, 0);
+	return inner_protocol(skb) == IPPROTO_TCP || !bpf_skb_change_tail(skb, skb->len, 0);
+}
+
+#define DECAP_L4_UDP (1ULL << 10) /* BPF_F_ADJ_ROOM_DECAP_L4_UDP */
+
+/*
+ * remove_outer returns 0 if it has removed the tunnel's headers. A packet that the card's driver has merged must lose the offloads of a
+ * tunnel too, or it could not be forwarded. Kernels that cannot do that refuse the flag, and leave the packet as it is.
+ */
+static __always_inline int remove_outer(struct __sk_buff *skb)
+{
+	__u64 how = skb->gso_size ? BPF_F_ADJ_ROOM_FIXED_GSO | DECAP_L4_UDP : 0;
+
+	return bpf_skb_adjust_room(skb, -(int)OVERHEAD, BPF_ADJ_ROOM_MAC, how);
 }
 
 /*
@@ -230,7 +260,7 @@ static __noinline __u64 unwrap(struct __sk_buff *skb)
 	simple = is_simple(skb, &o);
 	if (simple && a->at && bpf_jiffies64() - a->at < KEPT_JIFFIES && a->ifindex == skb->ifindex && a->from == o.ip.saddr &&
 	    a->to == o.ip.daddr && a->vni == o.vni && same_mac(a->source_mac, o.eth.h_source) && is_short(skb, &o) && can_be_refused(skb) &&
-	    !bpf_skb_adjust_room(skb, -(int)OVERHEAD, BPF_ADJ_ROOM_MAC, 0)) {
+	    !remove_outer(skb)) {
 		bpf_skb_store_bytes(skb, 0, &o.inner, ETH_HLEN, 0); /* cannot fail: the header was just moved */
 		return (__u64)o.ip.saddr << 32 | vni;
 	}
