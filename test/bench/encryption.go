@@ -30,7 +30,7 @@ func benchEncryption(ctx context.Context, l *lab.Lab, o netOptions) (err error) 
 	if err != nil {
 		return err
 	}
-	raw, err := b.tunnel(rawEnd{MTU: rawMTU}, "node1", "node2")
+	raw, err := b.tunnel("", "node1", "node2")
 	if err != nil {
 		return fmt.Errorf("WireGuard between nodes: %w", err)
 	}
@@ -95,7 +95,6 @@ const (
 type rawEnd struct {
 	Device wireguard.Device
 	Far    netip.Addr // address of the other end inside the tunnel
-	MTU    int
 	// Program creates the device, or is "" for the implementation that meshd uses on this kernel.
 	Program string
 }
@@ -106,9 +105,9 @@ var rawInside = []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAd
 // rawTunnel has the address of the tunnel's far end and the name of the WireGuard implementation.
 type rawTunnel struct{ addr, kind string }
 
-// tunnel creates a WireGuard tunnel between two nodes, whose ends have the MTU and the program of like. It is removed with the lab.
-func (b *netBench) tunnel(like rawEnd, nodes ...string) (t rawTunnel, err error) {
-	inside, ends := rawInside, [2]rawEnd{like, like}
+// tunnel creates a WireGuard tunnel between two nodes, with rawEnd.Program at both ends. It is removed with the lab.
+func (b *netBench) tunnel(program string, nodes ...string) (t rawTunnel, err error) {
+	inside, ends := rawInside, [2]rawEnd{{Program: program}, {Program: program}}
 	var keys [2]wireguard.Key
 	for i := range ends {
 		own, err := wireguard.OpenKeyring("", rawPort) // in memory only
@@ -168,12 +167,12 @@ func makeRaw([]string) error {
 		kind, err = e.Program, exec.CommandContext(context.Background(), e.Program, rawName).Run()
 	}
 	if err == nil {
-		err = links.PutWireGuard(rawName, e.MTU)
+		err = links.PutWireGuard(rawName, rawMTU)
 	}
 	if errors.Is(err, link.ErrNoWireGuard) {
 		kind = "wireguard-go"
-		if err = wireguard.Start(rawName, e.MTU); err == nil {
-			err = links.PutWireGuard(rawName, e.MTU) // sets the device up
+		if err = wireguard.Start(rawName, rawMTU); err == nil {
+			err = links.PutWireGuard(rawName, rawMTU) // sets the device up
 		}
 	}
 	if err != nil {

@@ -12,8 +12,6 @@ import (
 )
 
 const (
-	// vpnMTU is that of Tailscale.
-	vpnMTU = 1280
 	// vpnProgram is wireguard-go as its authors publish it, with the offloads of its TUN device.
 	vpnProgram = "build/bench/wireguard"
 	throughVPN = "bare nodes, through the VPN"
@@ -59,7 +57,7 @@ func overVPN(ctx context.Context, l *lab.Lab, o netOptions) (b *netBench, far st
 	if err != nil {
 		return nil, "", err
 	}
-	if _, err := b.tunnel(rawEnd{Program: program, MTU: vpnMTU}, "node1", "node2"); err != nil {
+	if _, err := b.tunnel(program, "node1", "node2"); err != nil {
 		return nil, "", fmt.Errorf("VPN between the nodes: %w", err)
 	}
 	near, far := rawInside[0].String(), rawInside[1].String()

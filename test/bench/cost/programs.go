@@ -37,9 +37,14 @@ func Programs(p Path, kind Kind) (map[string]Program, error) {
 	operations := float64(profiledRounds * (kind.times + 1) * kind.size)
 	runs, spent := map[string]float64{}, map[string]time.Duration{}
 	for id, t := range after {
-		if n := float64(t.RunCount - before[id].RunCount); n > operations/2 {
+		n, took := float64(t.RunCount-before[id].RunCount), t.Runtime-before[id].Runtime
+		switch {
+		case n < operations/2:
+		case t.kind == ebpf.SchedCLS:
 			runs[t.name] += n
-			spent[t.name] += t.Runtime - before[id].Runtime
+			spent[t.name] += took
+		case took > spent[t.name]: // all nodes of this machine have programs on the root cgroup, and the socket's own takes longest
+			runs[t.name], spent[t.name] = n, took
 		}
 	}
 	out := map[string]Program{}
@@ -51,6 +56,7 @@ func Programs(p Path, kind Kind) (map[string]Program, error) {
 
 type totals struct {
 	name string
+	kind ebpf.ProgramType
 	ebpf.ProgramStats
 }
 
@@ -65,7 +71,7 @@ func readTotals() map[ebpf.ProgramID]totals {
 		info, errInfo := program.Info()
 		stats, errStats := program.Stats()
 		if errInfo == nil && errStats == nil {
-			all[id] = totals{info.Name, *stats}
+			all[id] = totals{info.Name, info.Type, *stats}
 		}
 		_ = program.Close()
 	}
