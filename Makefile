@@ -13,13 +13,11 @@ export GOFLAGS := $(filter-out -trimpath,$(shell PATH="$(PATH)" go env GOFLAGS 2
 help:
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / {printf "make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-demo: go-is-there ## start a cluster on this machine, with apps on it
-	@test/demo/demo.sh
+demo: ## start a cluster with apps on it, on this machine or else in a container
+	@test/demo/start.sh
 
-# Uses the existing binary, so that a lab can be removed even if the tree no longer compiles.
 demo-down: ## remove that cluster
-	@[ -x bin/meshctl ] || $(MAKE) build
-	@bin/meshctl lab down --name $${LAB:-lab}
+	@test/demo/start.sh down
 
 build: programs restic ## the programs, in bin/
 
@@ -74,7 +72,7 @@ build/guestbook/bases.tar: test/demo/bases.sh examples/voting/postgres.sh test/t
 	@test/demo/bases.sh $@
 
 setup:
-	@test/tools/setup.sh lab tests
+	@test/tools/setup.sh lab internet tests
 
 check: go-is-there ## in three minutes: compile everything, and lint and test the changed packages
 	@test/run/check.sh

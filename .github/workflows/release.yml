@@ -14,6 +14,7 @@ jobs:
       - env:
           KEY: ${{ secrets.RELEASE_KEY }}
         run: |
+          sudo apt-get update && sudo apt-get install -y qemu-user-static # for the lab's image for arm64
           printenv KEY >"$RUNNER_TEMP/key"
           sudo env "PATH=$PATH" make release "RELEASE_KEY=${KEY:+$RUNNER_TEMP/key}"
       - uses: actions/upload-artifact@v4

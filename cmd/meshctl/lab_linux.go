@@ -99,6 +99,7 @@ func labUp(name *string) *cobra.Command {
 	cmd.Flags().BoolVar(&o.EngineBridge, "engine-bridge", false, "Let the engines use their own bridge (docker0) and packet filter")
 	cmd.Flags().BoolVar(&o.EngineSwarm, "beside-swarm", false, "Create a Docker swarm of the engines first, and a swarm of meshd beside it")
 	cmd.Flags().BoolVar(&o.IPv6Only, "ipv6-underlay", false, "Give the nodes only IPv6 addresses (default IPv4 and IPv6)")
+	cmd.Flags().BoolVar(&o.Internet, "internet", false, "Let the nodes reach what this machine reaches, for example to pull images")
 	cmd.Flags().BoolVar(&o.Bare, "bare", false, "Only start the nodes, do not create a swarm")
 	return cmd
 }

@@ -70,12 +70,26 @@ image() {
 	skopeo --insecure-policy copy -q "oci:$oci" "docker-archive:$dist/meshctl-image_${name#meshd_}.tar:meshctl:$version"
 }
 
-rm -rf "$dist"/{sbom,apt,meshctl-image_*.tar,SHA256SUMS*}
+# lab_image writes the image of the lab for the architecture of a package. For another one than its own, the engine needs an emulator.
+lab_image() {
+	local name tag
+	name=$(basename "$1" .deb) tag=meshd-lab:$(dpkg-deb -f "$1" Version | tr -c '[:alnum:].\n' -)-$(dpkg-deb -f "$1" Architecture)
+	docker build --quiet --platform "linux/${tag##*-}" --file test/demo/Dockerfile --tag "$tag" . >/dev/null
+	docker save "$tag" | gzip -n >"$dist/meshd-lab_${name#meshd_}.tar.gz"
+	docker image rm "$tag" >/dev/null
+}
+
+rm -rf "$dist"/{sbom,apt,meshctl-image_*.tar,meshd-lab_*.tar.gz,SHA256SUMS*}
 cmd/packaging/build.sh "$@" >/dev/null
 unpack
 bill_of_materials
 notices >"$dist/NOTICES.txt"
 for deb in "$dist"/*_"$(dpkg --print-architecture)".deb; do image "$deb"; done
 [ -d "$work/oci" ] || echo "release: no image, since it needs the package for this machine's architecture"
+if docker info >/dev/null 2>&1; then
+	for deb in "$dist"/*.deb; do lab_image "$deb"; done
+else
+	echo "release: no images of the lab, since no Docker Engine answers"
+fi
 for deb in "$dist"/*.deb; do install -D -m 644 -t "$dist/apt" "$deb"; done
 cmd/packaging/index.sh "$dist"

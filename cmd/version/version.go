@@ -6,13 +6,18 @@ package version
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"runtime/debug"
+	"slices"
 	"strings"
 )
 
+// next is the release that main is on its way to. docs/upgrades.md lists the earlier ones.
+const next = "0.7.0"
+
 // Info says which source a program was built from. Commit and Time are empty if it was built outside of a repository.
 type Info struct {
-	// Version is that of the packages, too: 1.2.3 for the tag v1.2.3, and 1.2.4~~<time>.<commit> for a commit after it.
+	// Version is that of the packages, too: 1.2.3 for the tag v1.2.3, and <next release>~~<time>.<commit> for other commits.
 	Version string
 	// Commit is the revision, with "-dirty" behind it if files had changed since.
 	Commit string
@@ -30,9 +35,9 @@ func Read() Info {
 }
 
 func of(build *debug.BuildInfo) Info {
-	i := Info{Version: "0.1.0~dev"}
+	i := Info{Version: next + "~dev"}
 	if v := build.Main.Version; v != "" && v != "(devel)" {
-		i.Version = packaged(v)
+		i.Version = packaged(towardsNext(v))
 	}
 	dirty := ""
 	for _, s := range build.Settings {
@@ -51,6 +56,24 @@ func of(build *debug.BuildInfo) Info {
 		i.Commit += dirty
 	}
 	return i
+}
+
+// untagged matches a version that Go has made for a commit without a tag. It captures the number, and the time with the commit.
+var untagged = regexp.MustCompile(`^v(\d+\.\d+\.\d+)-(?:0\.)?(\d{14}-.*)$`)
+
+// towardsNext gives a commit without a tag the number next, unless an earlier tag is as high.
+func towardsNext(version string) string {
+	parts := untagged.FindStringSubmatch(version)
+	if parts == nil || slices.Compare(numbers(parts[1]), numbers(next)) > 0 {
+		return version
+	}
+	return "v" + next + "-0." + parts[2]
+}
+
+func numbers(version string) []int {
+	n := make([]int, 3)
+	_, _ = fmt.Sscanf(version, "%d.%d.%d", &n[0], &n[1], &n[2]) // the callers have checked the form
+	return n
 }
 
 // packaged returns a module's version in the form that dpkg and rpm sort as Go does. To them "~" comes before everything, even before the

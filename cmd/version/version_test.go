@@ -11,15 +11,15 @@ func TestInfo(t *testing.T) {
 		build debug.BuildInfo
 		want  string
 	}{
-		{debug.BuildInfo{}, "version 0.1.0~dev, commit unknown"},
-		{debug.BuildInfo{Main: debug.Module{Version: "(devel)"}}, "version 0.1.0~dev, commit unknown"},
+		{debug.BuildInfo{}, "version " + next + "~dev, commit unknown"},
+		{debug.BuildInfo{Main: debug.Module{Version: "(devel)"}}, "version " + next + "~dev, commit unknown"},
 		{debug.BuildInfo{
 			Main:     debug.Module{Version: "v1.2.3"},
 			Settings: []debug.BuildSetting{setting("vcs.modified", "false"), setting("vcs.revision", "4fe5488")},
 		}, "version 1.2.3, commit 4fe5488"},
 		{debug.BuildInfo{
 			Settings: []debug.BuildSetting{setting("vcs.revision", "4fe5488"), setting("vcs.modified", "true")},
-		}, "version 0.1.0~dev, commit 4fe5488-dirty"},
+		}, "version " + next + "~dev, commit 4fe5488-dirty"},
 	} {
 		if got := of(&c.build).String(); got != c.want {
 			t.Errorf("%+v: %q, want %q", c.build, got, c.want)
@@ -40,6 +40,20 @@ func TestVersionsOfPackages(t *testing.T) {
 	} {
 		if got := packaged(c.module); got != c.want {
 			t.Errorf("%s: %q, want %q", c.module, got, c.want)
+		}
+	}
+}
+
+func TestUntaggedBuildsHaveTheNextNumber(t *testing.T) {
+	const commit = "20270105000000.d778da177bc7"
+	for module, want := range map[string]string{
+		"v0.0.0-20270105000000-d778da177bc7+dirty": next + "~~" + commit + "+dirty",
+		"v0.6.1-0.20270105000000-d778da177bc7":     next + "~~" + commit,
+		"v10.0.1-0.20270105000000-d778da177bc7":    "10.0.1~~" + commit,
+		"v0.6.0":                                   "0.6.0",
+	} {
+		if got := of(&debug.BuildInfo{Main: debug.Module{Version: module}}).Version; got != want {
+			t.Errorf("%s: %q, want %q", module, got, want)
 		}
 	}
 }

@@ -114,7 +114,7 @@ func migratePair(from, to *ebpf.Map, k, v []byte, value conversion) error {
 	if c.key.Direction == reverseFlow {
 		front, back = other, c
 	}
-	if int32(front.Seen-back.Seen) > 0 { // releases up to e07b89ce noted the client's packets only in the forward entry
+	if int32(front.Seen-back.Seen) > 0 { // releases up to 0.5 noted the client's packets only in the forward entry
 		back.Seen = front.Seen
 	}
 	// The reverse entry comes first, or the programs would restore it.

@@ -13,6 +13,6 @@
 //	the largest packet of the route      such a TCP segment, and the largest packet of the route back
 //	a packet of some size                a packet of that size
 //
-// Releases up to 8e442f27 have no responder. Their doctor sends messages through the tunnel at the same time as ours, and both note what
+// Releases up to 0.6 have no responder. Their doctor sends messages through the tunnel at the same time as ours, and both note what
 // arrives.
 package probe

@@ -1,13 +1,11 @@
 #!/usr/bin/env bash
 # A demonstration on one machine: three nodes, the network between their containers, an app that goes from its source to HTTPS, and a
-# power cut under requests. The exit status is 0 only if all responses were as expected. What is not shown goes to a log.
+# power cut under requests. The exit status is 0 only if all responses were as expected. What is not shown goes to a log. prepare.sh
+# has built what this script needs.
 set -Eeuo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-unset MAKEFLAGS MAKELEVEL
-# Debugging information and inlining take a third of the compiler's time. make build includes both.
-GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -l'"
-export GOFLAGS
-test/demo/prepare.sh
+. test/demo/machine.sh
+need_privileges
 
 PATH=$PWD/bin:$PATH
 export MESHD_LAB=${LAB:-lab}
@@ -16,6 +14,9 @@ unset DOMAIN DOCKER_CONTEXT # the guestbook reads the first
 # Arguments that select the lab in the commands that are printed.
 for_lab='' name_lab=''
 [ "$MESHD_LAB" = lab ] || for_lab="LAB=$MESHD_LAB " name_lab=" --name $MESHD_LAB"
+# In a container, CONTAINER and CLEAN_UP say how the user reaches and removes it.
+[ "$PWD" != /opt/meshd ] || : "${CONTAINER:=$HOSTNAME}" "${CLEAN_UP:=docker rm --force --volumes $HOSTNAME}"
+clean_up=${CLEAN_UP:-${for_lab}make demo-down}
 work=build/demo/$MESHD_LAB
 log=$work/demo.log root=$work/root.pem app=$work/guestbook
 rm -rf "$work"
@@ -28,7 +29,7 @@ say() { printf '\n%s[%3ds] %s%s\n' "$bold" $((SECONDS - began)) "$*" "$plain"; }
 indent() { sed 's/^/    /'; }
 fail() {
 	tail -n 15 "$log" >&2
-	printf '\ndemo: FAILED: %s\n  See %s, and "bin/meshctl lab logs%s node1". To clean up: %smake demo-down\n' "$*" "$log" "$name_lab" "$for_lab" >&2
+	printf '\ndemo: FAILED: %s\n  See %s, and "bin/meshctl lab logs%s node1". To clean up: %s\n' "$*" "$log" "$name_lab" "$clean_up" >&2
 	exit 1
 }
 trap 'fail "at line $LINENO of test/demo/demo.sh"' ERR
@@ -58,6 +59,7 @@ within() {
 
 create_cluster() {
 	say "Create a cluster of three nodes, each with its own Docker Engine and meshd"
+	name_missing_features | indent
 	logged meshctl lab down
 	typed meshctl lab up --nodes 3 --managers 3
 	logged meshctl lab load build/sample.tar
@@ -142,22 +144,58 @@ cut_power() {
 	within 60 guestbook $victim >/dev/null || fail "$victim does not serve the guestbook again"
 }
 
+# while_lab_exists runs a command in the background, also after this script has ended. The open directory is that of this very lab.
+while_lab_exists() {
+	setsid bash -c '"$@" & while [ -e /proc/$$/fd/3/lab.json ]; do sleep 0.5; done; kill $!' bash "$@" \
+		3<"/var/lib/meshd-lab/$MESHD_LAB" </dev/null >>"$log" 2>&1 &
+}
+
+is_free() { ! (: <"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+
+open_links() {
+	local port
+	for port in $app_port $dashboard_port; do
+		is_free "$port" || fail "port $port of this machine is taken; choose others: ${for_lab}make demo PORT=9480"
+	done
+	password=$(od -An -N8 -tx1 /dev/urandom | tr -d ' ')
+	logged meshctl dashboard --dir "$work/dashboard" user add --role admin --password-file - admin <<<"$password"
+	while_lab_exists meshctl dashboard --dir "$work/dashboard" --listen "127.0.0.1:$dashboard_port"
+	while_lab_exists meshctl forward "$app_port:guestbook_web:8080"
+	for port in $app_port $dashboard_port; do
+		within 60 curl -fsS -m 5 --noproxy '*' "http://127.0.0.1:$port/" >/dev/null || fail "http://localhost:$port/ does not respond"
+	done
+}
+
+suggest() {
+	if [ -n "${CONTAINER:-}" ]; then
+		echo "  docker exec -it $CONTAINER bash    # the other commands are for this shell"
+	else
+		echo "  export PATH=$PWD/bin:\$PATH"
+		echo "  eval \"\$(meshctl lab env$name_lab node1)\"    # docker and meshctl use node1 from now on"
+	fi
+	cat <<END
+  docker service ls
+  docker service scale demo_web=6
+  meshctl compose -f $app/compose.yaml up --build    # after a change in $app
+  meshctl stack rollback guestbook    # back to the earlier version
+  meshctl doctor
+END
+	[ -n "${CONTAINER:-}" ] || echo "  make build    # optimized programs, and restic, which backups of volumes need"
+}
+
 create_cluster
 show_network
 deploy_app
 cut_power
+open_links
 
 say "Done. The log is $log. Commands to try:"
+suggest
 cat <<END
-  export PATH=$PWD/bin:\$PATH
-  eval "\$(meshctl lab env$name_lab node1)"    # docker and meshctl use node1 from now on
-  docker service ls
-  docker service scale demo_web=6
-  ip netns exec $MESHD_LAB-client curl -s '$(address node1):8080/?text'    # from outside of the cluster
-  meshctl compose -f $app/compose.yaml up --build    # after a change in $app
-  meshctl stack rollback guestbook    # back to the earlier version
-  meshctl doctor
-  make build    # optimized programs, and restic, which backups of volumes need
-Clean up:
-  ${for_lab}make demo-down
+docs/lab.md shows how to run a project of your own. Clean up:
+  $clean_up
+
+${bold}Open these links in your browser:$plain
+  the application  http://localhost:$app_port/
+  the dashboard    http://localhost:$dashboard_port/    user admin, password $password
 END

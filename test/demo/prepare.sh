@@ -2,6 +2,10 @@
 # Installs and builds what demo.sh needs first. The compiler takes the longest, so it works during all downloads.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+unset MAKEFLAGS MAKELEVEL
+# Debugging information and inlining take a third of the compiler's time. make build includes both.
+GOFLAGS="$(go env GOFLAGS) -trimpath '-gcflags=all=-dwarf=false -l'"
+export GOFLAGS CGO_ENABLED=0
 programs=(./cmd/meshctl ./cmd/meshd ./cmd/meshd-http)
 # The compiler is faster with less garbage collection, but then needs up to 2 GB for one package.
 [ "$(awk '/^MemAvailable/ {print $2}' /proc/meminfo)" -lt 4000000 ] || export GOGC=${GOGC:-400}
@@ -38,7 +42,7 @@ set -m # a process group, to end the compiler if the rest fails
 compile </dev/null &
 set +m
 trap 'kill -- -$! 2>/dev/null || true' EXIT
-groups=(lab)
+groups=(lab internet)
 [ -e build/guestbook/bases.tar ] || groups+=(images)
 test/tools/setup.sh "${groups[@]}"
 make -s guestbook-images

@@ -187,6 +187,8 @@ step_tutorial() { test/suites/hosts/release.sh; }
 step_ansible() { test/suites/hosts/ansible.sh; }
 # make demo and make test-full, or GOALS, in a clone on a minimal Debian 13
 step_fresh() { env -u STEP -u SHORT -u MESHD_TEST_LONG -u MESHD_TEST_SETUP test/run/fresh.sh make ${GOALS:-demo demo-down $(size test test-full)}; }
+# make demo for a user who has only Docker, and make test in its image; then again with cgroup v2
+step_container() { test/demo/check.sh && GOALS='' test/demo/check.sh v2; }
 # each fuzzer for two minutes, or FUZZTIME
 step_fuzz() { FUZZTIME=${FUZZTIME:-$(size 10s 2m)} test/run/fuzz.sh; }
 # known vulnerabilities; skipped without the public database

@@ -16,6 +16,9 @@ lab     ps                   procps            for docker top, and for sysctl
 lab     ip                   iproute2          to inspect the network namespaces of the lab
 lab     nft                  nftables          to inspect the packet filters of the lab
 lab     curl                 curl              to call services from outside of the cluster
+internet slirp4netns         slirp4netns       connects a lab with --internet to the outside
+container tini               tini              the first process of the lab's container
+container socat              socat             passes the container's published ports on
 tests   ethtool              ethtool           to test network cards without offloads
 tests   socat                socat             to connect test machines by a VPN
 tests   openssl              openssl           the examples make passwords with it

@@ -8,7 +8,7 @@ TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar app
 
 # The machine's packages and their lists come first, since apt changes them for one caller at a time.
 tools: go-is-there ## all that make test-full needs: engines, images, servers and a browser
-	@test/tools/setup.sh lab tests browser
+	@test/tools/setup.sh lab internet tests browser
 	@bash -ec '. test/tools/images.sh; need_lists'
 	@$(MAKE) -s -j 4 build bin/tally voting-images guestbook-images $(TOOLS) last-release
 

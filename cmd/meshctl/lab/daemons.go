@@ -138,6 +138,10 @@ func engineCommand(r record, n nodeRecord) ([]string, error) {
 	// Engine 29 starts containers in a time namespace, which runc of Debian 12 does not support.
 	// Earlier engines ignore the feature.
 	features := `"time-namespaces": false`
+	copies := onOverlayfs(stateDir(lab, node))
+	if copies {
+		n.ContainerdStore = new(false)
+	}
 	if n.ContainerdStore != nil {
 		features += fmt.Sprintf(`, "containerd-snapshotter": %t`, *n.ContainerdStore)
 	}
@@ -154,7 +158,12 @@ func engineCommand(r record, n nodeRecord) ([]string, error) {
 		"--pidfile", "/run/docker.pid",
 		"--cgroup-parent", cgroupParent(lab, node),
 		"--exec-opt", "native.cgroupdriver=cgroupfs",
-		"--dns", "0.0.0.0", // no server; without any in resolv.conf, the engine would use public ones
+	}
+	if !r.Internet {
+		command = append(command, "--dns", "0.0.0.0") // no server; without any in resolv.conf, the engine would use public ones
+	}
+	if copies {
+		command = append(command, "--storage-driver", "vfs")
 	}
 	for _, subnet := range r.addresses(hubHost) {
 		command = append(command, "--insecure-registry", subnet.Masked().String()) // allows a registry on the lab's bridge

@@ -24,7 +24,8 @@
 //
 // Nothing is added to the machine's own network namespace. The hub rejects packets that leave the
 // lab, so that connections to the outside fail immediately, without a timeout. The engines can
-// use registries without TLS on the lab's own subnet.
+// use registries without TLS on the lab's own subnet. With Options.Internet, the hub passes IPv4 to a
+// gateway instead, which is a process of the machine.
 //
 // # Files
 //
@@ -37,6 +38,6 @@
 //
 // All names are derived from the lab's name and the list of nodes, and lab.json is written first.
 // So Down only needs lab.json, and works after a crash at any point. A process belongs to the lab
-// if its network namespace is one of the lab's, or if it is a recorded init with the recorded
-// start time. No other process is ever killed.
+// if its network namespace is one of the lab's, or if it is a recorded init or gateway with
+// the recorded start time. No other process is ever killed.
 package lab

@@ -47,6 +47,7 @@ func (l *Lab) removeProcesses(ctx context.Context, r record) error {
 	defer cancel()
 	var group errgroup.Group
 	if r.Boot == bootID() {
+		group.Go(func() error { return r.Gateway.kill(ctx) })
 		for _, n := range r.Nodes {
 			group.Go(func() error { return n.Init.kill(ctx) })
 		}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -97,26 +98,48 @@ func prepareMounts(lab, node string) error {
 	if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", outside), dir, "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("bind %s: %w", dir, err)
 	}
-	if err := hideNameServers(); err != nil {
+	if err := setNameServers(lab); err != nil {
 		return err
 	}
 	return os.Symlink(meshdSocket(lab, node), filepath.Join(runRoot, "meshd.sock")) // the default path inside the node
 }
 
-// hideNameServers gives the node a resolv.conf without servers, because those of the machine
-// cannot be reached from a lab.
-func hideNameServers() error {
+// setNameServers gives the node a resolv.conf with the lab's gateway, or without servers. Those of the machine cannot be reached from a lab.
+func setNameServers(lab string) error {
 	const conf, own = "/etc/resolv.conf", "/run/resolv.conf"
-	if _, err := os.Stat(conf); err != nil {
-		return nil // a symbolic link into /run, or missing
+	r, err := readRecord(lab)
+	if err != nil {
+		return err
 	}
-	if err := os.WriteFile(own, []byte("# a lab has no name servers\n"), 0o644); err != nil {
+	text := []byte("# a lab has no name servers\n")
+	if r.Internet {
+		text = fmt.Appendf(nil, "nameserver %s\n", gatewayResolver)
+	}
+	if _, err := os.Stat(conf); err != nil {
+		return writeLinked(conf, text)
+	}
+	if err := os.WriteFile(own, text, 0o644); err != nil {
 		return err
 	}
 	if err := unix.Mount(own, conf, "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("mount %s: %w", conf, err)
 	}
 	return nil
+}
+
+// writeLinked creates the file that a symbolic link leads to, if that is in the node's own /run, as with systemd-resolved.
+func writeLinked(link string, text []byte) error {
+	target, _ := os.Readlink(link) // the link may be missing
+	if !filepath.IsAbs(target) {
+		target = filepath.Join(filepath.Dir(link), target)
+	}
+	if !strings.HasPrefix(target, "/run/") {
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(target, text, 0o644)
 }
 
 // request is a request to init.sock. Each connection has one request and one reply.

@@ -33,6 +33,8 @@ type Options struct {
 	// IPv6Only gives the machines only IPv6 addresses, which the swarm then uses. By default they
 	// have both, and the swarm uses IPv4.
 	IPv6Only bool
+	// Internet lets the nodes connect to what this machine reaches, so that they can pull images. It implies EngineBridge, which builds need.
+	Internet bool
 	// Meshd is the path of the daemon. The default is $MESHD, then the file meshd next to the
 	// running program, then the PATH.
 	Meshd string
@@ -74,6 +76,14 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 	if err := makeHub(r); err != nil {
 		return l, err
 	}
+	if r.Internet {
+		if err := startGateway(ctx, r.Name); err != nil {
+			return l, err
+		}
+	}
+	if onOverlayfs(filepath.Join(stateRoot, r.Name)) {
+		l.logf("lab %s: %s is on overlayfs, so the engines copy each layer, which is slow; mount a volume there", l.name, stateRoot)
+	}
 	if err := connectMachine(r, Client); err != nil {
 		return l, err
 	}
@@ -113,7 +123,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Managers == 0 {
 		o.Managers = min(o.Nodes, 3)
 	}
-	if o.EngineSwarm {
+	if o.EngineSwarm || o.Internet {
 		o.EngineBridge = true
 	}
 	if err := checkName(o.Name); err != nil {
@@ -125,11 +135,8 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Managers < 1 || o.Managers > o.Nodes {
 		return o, fmt.Errorf("%d managers of %d nodes: the number must be between 1 and the number of nodes", o.Managers, o.Nodes)
 	}
-	if os.Geteuid() != 0 {
-		return o, errors.New("a lab needs root, because it creates namespaces and runs Docker Engines")
-	}
-	if o.IPv6Only && !hasIPv6() {
-		return o, errors.New("this machine's kernel has no IPv6")
+	if err := checkMachine(o); err != nil {
+		return o, err
 	}
 	var err error
 	o.Meshd, err = findMeshd(o.Meshd)
@@ -181,11 +188,12 @@ func (l *Lab) createRecord(o Options) (record, error) {
 			taken = append(taken, other.Subnet)
 		}
 	}
-	subnet, err := chooseSubnet(taken)
+	subnet, err := chooseSubnet(append(taken, gatewayNet))
 	if err != nil {
 		return record{}, err
 	}
 	r := record{Name: o.Name, Boot: bootID(), Subnet: subnet, IPv6Only: o.IPv6Only, Meshd: o.Meshd, EngineBridge: o.EngineBridge, EngineSwarm: o.EngineSwarm}
+	r.Internet = o.Internet
 	if hasIPv6() {
 		r.Subnet6 = subnet6(subnet)
 	}

@@ -78,6 +78,9 @@ func makeHub(r record) error {
 	// Packets that leave the lab are rejected immediately ("administratively prohibited"), so
 	// that nothing waits for a name server or registry.
 	for _, a := range addrs {
+		if r.Internet && a.Addr().Is4() {
+			continue
+		}
 		if err := h.RouteAdd(&netlink.Route{Dst: defaultRoute(a.Addr()), Type: unix.RTN_PROHIBIT}); err != nil {
 			return fmt.Errorf("reject packets that leave the lab: %w", err)
 		}

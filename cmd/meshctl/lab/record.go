@@ -35,6 +35,9 @@ type record struct {
 	EngineBridge bool `json:"engineBridge,omitempty"`
 	// EngineSwarm is Options.EngineSwarm.
 	EngineSwarm bool `json:"engineSwarm,omitempty"`
+	// Internet is Options.Internet, and Gateway the process that connects the lab to it.
+	Internet bool    `json:"internet,omitempty"`
+	Gateway  process `json:"gateway,omitzero"`
 	// Beside is set after AddMeshd.
 	Beside bool         `json:"beside,omitempty"`
 	Nodes  []nodeRecord `json:"nodes"`

@@ -28,7 +28,7 @@ type directory struct {
 	Filled string `json:",omitempty"`
 }
 
-// usedFile is where versions up to e07b89ce keep directory.Reported.
+// usedFile is where versions up to 0.5 keep directory.Reported.
 const usedFile = "meshd-directory"
 
 // remembered returns what is known of a volume. It returns false unless that is the directory of a project, and has been used.

@@ -35,7 +35,7 @@ func IsShare(fsType string) bool {
 // InMemory reports whether a type of file system loses its files in a reboot.
 func InMemory(fsType string) bool { return fsType == "tmpfs" || fsType == "ramfs" }
 
-// MayBeShare reports whether versions up to e07b89ce take a type of file system for shared. Volumes that they have used so stay so.
+// MayBeShare reports whether versions up to 0.5 take a type of file system for shared. Volumes that they have used so stay so.
 func MayBeShare(fsType string) bool { return IsNetwork(map[string]string{"type": fsType}) }
 
 // IsNetwork reports whether the options of a local volume name a network file system.

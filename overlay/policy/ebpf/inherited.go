@@ -19,7 +19,7 @@ import (
 // formerFlows is the pin of a table of another size or layout, until its connections are copied.
 const formerFlows = "former_flows"
 
-// flowV1 is struct flow up to release e07b89ce.
+// flowV1 is struct flow up to release 0.5.
 type flowV1 struct {
 	Flags, Seen uint32
 	// State is 1 after the FIN of a direction, and 2 after its acknowledgement. Awaited acknowledges the SYN|ACK, and then the FIN.
