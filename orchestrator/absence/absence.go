@@ -4,6 +4,8 @@
 //
 // Such a node does not learn of new tasks, and drops their packets. So a task that moves away from it loses the tasks that remain. If one
 // of them cannot move, such as a database with its volume, those that share a network with it stay as well, and so do their neighbours.
+//
+// If several nodes lack meshd, all their tasks stay. The first node to return would stop its replaced tasks, while the others still call them.
 package absence
 
 import (
@@ -30,7 +32,8 @@ type Survey struct {
 func Take(v *store.View) Survey {
 	s := Survey{kept: map[string]bool{}, anchors: map[string]*store.Task{}}
 	var movable []*store.Task
-	for _, t := range servingTasks(v) {
+	absent := absentNodes(v)
+	for _, t := range servingTasks(v, absent) {
 		if cannotMove(v, t) {
 			s.pin(networksOf(v, t), t)
 		} else {
@@ -47,10 +50,13 @@ func Take(v *store.View) Survey {
 			}
 		}
 	}
+	for _, t := range movable {
+		s.kept[t.ID] = s.kept[t.ID] || len(absent) > 1
+	}
 	return s
 }
 
-// Keeps reports whether a task gets no successor, because that would not reach a task that cannot move.
+// Keeps reports whether a task gets no successor, because requests between it and a node without meshd would then fail.
 func (s Survey) Keeps(t *store.Task) bool { return s.kept[t.ID] }
 
 func (s Survey) pin(networks []string, anchor *store.Task) {
@@ -71,12 +77,19 @@ func (s Survey) anchorOn(networks []string) *store.Task {
 	return nil
 }
 
-// servingTasks returns the tasks that serve on nodes without meshd. A job ends by itself, and a fenced task with its lease.
-func servingTasks(v *store.View) (tasks []*store.Task) {
+// absentNodes returns the nodes that lack only their daemon, and are not drained.
+func absentNodes(v *store.View) (nodes []*store.Node) {
 	for _, n := range v.Nodes() {
-		if !n.LacksOnlyDaemon() || n.Spec.Availability == swarm.NodeAvailabilityDrain {
-			continue
+		if n.LacksOnlyDaemon() && n.Spec.Availability != swarm.NodeAvailabilityDrain {
+			nodes = append(nodes, n)
 		}
+	}
+	return nodes
+}
+
+// servingTasks returns the tasks that serve on such nodes. A job ends by itself, and a fenced task with its lease.
+func servingTasks(v *store.View, nodes []*store.Node) (tasks []*store.Task) {
+	for _, n := range nodes {
 		for _, t := range v.TasksOnNode(n.ID) {
 			if tasklife.Serves(t) && t.DesiredState == swarm.TaskStateRunning && !t.Fenced && !t.Hook() {
 				tasks = append(tasks, t)

@@ -261,3 +261,26 @@ func TestTaskStaysForItsNeighbour(t *testing.T) {
 		})
 	}
 }
+
+// The first node to return would stop its replaced tasks, while the other still calls them.
+func TestTasksStayWhileSeveralNodesLackMeshd(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		defer cl.startScheduler()()
+		cl.nodes(3)
+		cl.createService(replicas(3), nil)
+		cl.advance(time.Second)
+		cl.do(func(tx *store.Tx) {
+			for _, id := range []string{"n1", "n2"} {
+				n := *tx.Node(id)
+				n.Status.State, n.Responds = swarm.NodeStateDown, true
+				tx.Update(&n)
+			}
+		})
+		cl.advance(time.Hour)
+		cl.expect(3, "in all", all)
+
+		cl.node("n1", up)
+		cl.advance(2 * keptPoll)
+		cl.expect(3, "on the nodes that have meshd", func(t *store.Task) bool { return running(t) && t.NodeID != "n2" })
+	})
+}
