@@ -5,7 +5,8 @@
 // Such a node does not learn of new tasks, and drops their packets. So a task that moves away from it loses the tasks that remain. If one
 // of them cannot move, such as a database with its volume, those that share a network with it stay as well, and so do their neighbours.
 //
-// If several nodes lack meshd, all their tasks stay. The first node to return would stop its replaced tasks, while the others still call them.
+// If several nodes lack meshd, all their tasks stay. The first node to return would stop its replaced tasks,
+// while the others still call them.
 package absence
 
 import (

@@ -93,7 +93,8 @@ func (b *netBench) startTasks(ctx context.Context, labels map[string]string) (t 
 		return started
 	}
 	t = tasks{
-		start("caller", "node1", 0), start("near", "node1", portNear), start("far", "node2", portFar), start("tunnelled", tunnelOnly, portTunnelled),
+		start("caller", "node1", 0), start("near", "node1", portNear),
+		start("far", "node2", portFar), start("tunnelled", tunnelOnly, portTunnelled),
 	}
 	return t, err
 }

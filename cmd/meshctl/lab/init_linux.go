@@ -104,7 +104,7 @@ func prepareMounts(lab, node string) error {
 	return os.Symlink(meshdSocket(lab, node), filepath.Join(runRoot, "meshd.sock")) // the default path inside the node
 }
 
-// setNameServers gives the node a resolv.conf with the lab's gateway, or without servers. Those of the machine cannot be reached from a lab.
+// setNameServers gives the node a resolv.conf with the lab's gateway, or without servers. A lab cannot reach those of the machine.
 func setNameServers(lab string) error {
 	const conf, own = "/etc/resolv.conf", "/run/resolv.conf"
 	r, err := readRecord(lab)

@@ -106,5 +106,6 @@ func TestIsTaskFilter(t *testing.T) {
 	}
 	r.Engine.Listed = "" // the response then contains the filters
 	r.Do("GET", "/containers/json?filters="+url.QueryEscape(`{"is-task":["true"],"label":["x"]}`), nil).Want(200, `{\"label\":{\"mesh.task\":true,\"x\":true}}`)
-	r.Do("GET", "/containers/json?filters="+url.QueryEscape(`{"is-task":["maybe"]}`), nil).Want(200, `{\"is-task\":[\"maybe\"]}`) // a real engine returns an error
+	// A real engine returns an error.
+	r.Do("GET", "/containers/json?filters="+url.QueryEscape(`{"is-task":["maybe"]}`), nil).Want(200, `{\"is-task\":[\"maybe\"]}`)
 }

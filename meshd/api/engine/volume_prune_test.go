@@ -69,7 +69,8 @@ func TestVolumePruneReport(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	for text, want := range map[string]string{
-		`{"name":["x"]}`: "Invalid filter 'name'", `{"all":["maybe"]}`: "filter 'all'", `{"all":["1","0"]}`: "filter 'all'", `{`: "Invalid filter",
+		`{"name":["x"]}`: "Invalid filter 'name'", `{"all":["maybe"]}`: "filter 'all'", `{"all":["1","0"]}`: "filter 'all'",
+		`{`: "Invalid filter",
 	} {
 		r.Do("POST", "/v1.52/volumes/prune?filters="+url.QueryEscape(text), nil).Want(400, want)
 	}

@@ -46,7 +46,8 @@ func generate(seed, newest int) request {
 		r.manner = g.oneOf(chunked, chunked, breakOff, expecting)
 	}
 	if rt.input || g.oneIn(20) {
-		r.header = append(r.header, [][]string{nil, {"Upgrade: tcp"}, {"Upgrade: tcp", "Connection: Upgrade"}, {"Connection: Upgrade"}}[g.IntN(4)]...)
+		upgrades := [][]string{nil, {"Upgrade: tcp"}, {"Upgrade: tcp", "Connection: Upgrade"}, {"Connection: Upgrade"}}
+		r.header = append(r.header, upgrades[g.IntN(len(upgrades))]...)
 	}
 	if rt.input {
 		r.input, r.manner = "knock\n", keepAlive

@@ -39,7 +39,8 @@ var routes = []route{
 	{line: "GET /nosuch"}, {line: "PATCH /containers/CONTAINER"}, {line: "GET /"},
 
 	{line: "GET /containers/json", queries: []string{"all=1", "limit=1", "limit=x", "size=1"},
-		filters: []string{"name=front", "status=running", "status=odd", "network=NETWORK", "label=a", "volume=front", "is-task=false", "is-task=x"}},
+		filters: []string{"name=front", "status=running", "status=odd", "network=NETWORK", "label=a", "volume=front",
+			"is-task=false", "is-task=x"}},
 	{line: "POST /containers/create", queries: []string{"name=new", "name=front", "name=-", "platform=odd"}, bodies: []string{
 		newContainer, `{"Image":"nosuch"}`, `{"Image":"tools"}`, `{"image":"tools","cmd":["head"],"Cmd":["head"],"hostconfig":{}}`,
 		`{"Image":"tools","Cmd":["head"],"HostConfig":{"Dns":7}}`, `{"Image":"tools","Cmd":["head"],"HostConfig":{},"HostConfig":{}}`,
@@ -52,8 +53,10 @@ var routes = []route{
 	{line: "GET /containers/STOPPED/stats", always: "stream=0", queries: []string{"one-shot=1"}},
 	{line: "HEAD /containers/CONTAINER/archive", queries: []string{"path=/bin/head", "path=/nosuch"}, slow: true},
 	{line: "GET /containers/CONTAINER/archive", queries: []string{"path=/bin/head", "path=/nosuch"}, slow: true},
-	{line: "PUT /containers/CONTAINER/archive", queries: []string{"path=/bin", "path=/nosuch"}, bodies: []string{"$tar", "$noise"}, slow: true},
-	{line: "POST /containers/CONTAINER/start", slow: true}, {line: "POST /containers/CONTAINER/stop", queries: []string{"t=0", "t=x"}, slow: true},
+	{line: "PUT /containers/CONTAINER/archive", queries: []string{"path=/bin", "path=/nosuch"},
+		bodies: []string{"$tar", "$noise"}, slow: true},
+	{line: "POST /containers/CONTAINER/start", slow: true},
+	{line: "POST /containers/CONTAINER/stop", queries: []string{"t=0", "t=x"}, slow: true},
 	{line: "POST /containers/CONTAINER/restart", queries: []string{"t=0", "t=x"}, slow: true},
 	{line: "POST /containers/CONTAINER/kill", queries: []string{"signal=CONT", "signal=odd"}, slow: true},
 	{line: "POST /containers/CONTAINER/pause", slow: true}, {line: "POST /containers/CONTAINER/unpause"},
@@ -74,7 +77,8 @@ var routes = []route{
 	{line: "DELETE /containers/CONTAINER/checkpoints/a"},
 	{line: "POST /commit", queries: []string{"container=nosuch", "container=front&repo=UPPER"}, bodies: []string{`{}`}},
 
-	{line: "GET /networks", filters: []string{"name=services", "name=[", "driver=bridge", "type=builtin", "type=odd", "dangling=x", "scope=local"}},
+	{line: "GET /networks",
+		filters: []string{"name=services", "name=[", "driver=bridge", "type=builtin", "type=odd", "dangling=x", "scope=local"}},
 	{line: "GET /networks/NETWORK", queries: []string{"verbose=true", "verbose=x", "scope=local", "scope=odd"}},
 	{line: "POST /networks/create", bodies: []string{
 		`{"Name":"new","CheckDuplicate":true}`, `{"Name":"services","CheckDuplicate":true}`, `{"Name":"host"}`, `{"Name":"new","Driver":7}`,
@@ -90,7 +94,8 @@ var routes = []route{
 
 	{line: "GET /volumes", filters: []string{"name=front", "dangling=true", "dangling=x", "label=a"}},
 	{line: "GET /volumes/VOLUME"}, {line: "DELETE /volumes/VOLUME", queries: []string{"force=1"}},
-	{line: "POST /volumes/create", bodies: []string{`{"Name":"new"}`, `{"Name":"front"}`, `{"Name":"-"}`, `{"Name":"new","DriverOpts":{"a":"b"}}`}},
+	{line: "POST /volumes/create",
+		bodies: []string{`{"Name":"new"}`, `{"Name":"front"}`, `{"Name":"-"}`, `{"Name":"new","DriverOpts":{"a":"b"}}`}},
 	{line: "POST /volumes/prune", filters: []string{"label=a", "label!=a", "all=true", "all=x"}},
 
 	{line: "GET /images/json", queries: []string{"all=1", "digests=1"}, filters: []string{"reference=tools", "dangling=x", "before=nosuch"}},
@@ -111,9 +116,12 @@ var routes = []route{
 	{line: "POST /moby.buildkit.v1.Control/ListWorkers", bodies: []string{"\x00\x00\x00\x00\x00"}},
 	{line: "POST /moby.buildkit.v1.Control/NoSuchMethod", bodies: []string{"\x00\x00\x00\x00\x00"}},
 
-	{line: "GET /plugins", filters: []string{"enabled=x", "capability=volumedriver"}}, {line: "GET /plugins/privileges", always: "remote=UPPER"},
-	{line: "GET /plugins/nosuch/json"}, {line: "DELETE /plugins/nosuch"}, {line: "POST /plugins/nosuch/enable", queries: []string{"timeout=0"}},
+	{line: "GET /plugins", filters: []string{"enabled=x", "capability=volumedriver"}},
+	{line: "GET /plugins/privileges", always: "remote=UPPER"},
+	{line: "GET /plugins/nosuch/json"}, {line: "DELETE /plugins/nosuch"},
+	{line: "POST /plugins/nosuch/enable", queries: []string{"timeout=0"}},
 	{line: "POST /plugins/nosuch/disable"}, {line: "POST /plugins/pull", always: "remote=UPPER", bodies: []string{`[]`}},
 	{line: "POST /plugins/nosuch/push"}, {line: "POST /plugins/nosuch/upgrade", always: "remote=UPPER", bodies: []string{`[]`}},
-	{line: "POST /plugins/nosuch/set", bodies: []string{`["a=b"]`}}, {line: "POST /plugins/create", always: "name=UPPER", bodies: []string{"$tar"}},
+	{line: "POST /plugins/nosuch/set", bodies: []string{`["a=b"]`}},
+	{line: "POST /plugins/create", always: "name=UPPER", bodies: []string{"$tar"}},
 }
