@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/overlay/wellknown"
 )
 
@@ -143,13 +144,16 @@ const (
 // ErrUnknownBalancer is returned for any other Config.Balancer.
 var ErrUnknownBalancer = dataplane.ErrUnknownBalancer
 
-// check validates the fields that no other part checks.
+// check finds bad fields before any part has changed the machine.
 func (c Config) check() error {
 	if err := machine.CheckMeshSubnet(c.MeshSubnet); err != nil {
 		return err
 	}
 	if n := c.MaxConnections; n != 0 && (n < int(conntable.MinLimit) || n > int(conntable.MaxLimit)) {
 		return fmt.Errorf("--max-connections %d: want a number from %d to %d", n, conntable.MinLimit, conntable.MaxLimit)
+	}
+	if _, err := credentials.New(c.CredentialHelpers); err != nil {
+		return err
 	}
 	if c.PublishOn != "" {
 		if err := plan.CheckAddresses(c.PublishOn); err != nil {

@@ -2,7 +2,6 @@ package meshd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/meshd/meshd/meshd/api/member"
@@ -39,12 +38,4 @@ func (c custodian) GiveUpVolume(ctx context.Context, name string, remove func() 
 // DirectoryUser implements engine.Custodian.
 func (c custodian) DirectoryUser(ctx context.Context, name string) string {
 	return c.runner.DirectoryUser(ctx, name)
-}
-
-// isDeployed is takeover.Host.Deployed.
-func (d *Daemon) isDeployed(ctx context.Context, project string) (bool, error) {
-	if n := d.Node(); n != nil {
-		return n.Agent.IsDeployed(ctx, project)
-	}
-	return false, errors.New("this node is not in a swarm")
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/meshd/api/containers"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 )
@@ -22,38 +21,36 @@ func Hold([]string) error {
 	return err
 }
 
-// holderStarter returns the function that starts such a container for a build.
-func (d *Daemon) holderStarter() containers.HolderFunc {
-	return func(ctx context.Context, plan agent.AttachmentPlan, hosts []string) (string, func(), error) {
-		return d.startHolder(ctx, helper.BuildPrefix, helper.Spec{
-			TaskID: plan.TaskID, Network: plan.Networks[0], Others: plan.Networks[1:], DNS: plan.Resolvers, Hosts: hosts,
-		})
-	}
+// startBuildHolder starts such a container for a build.
+func (t *taskRuntime) startBuildHolder(ctx context.Context, plan agent.AttachmentPlan, hosts []string) (string, func(), error) {
+	return t.startHolder(ctx, helper.BuildPrefix, helper.Spec{
+		TaskID: plan.TaskID, Network: plan.Networks[0], Others: plan.Networks[1:], DNS: plan.Resolvers, Hosts: hosts,
+	})
 }
 
 // protectVolumes keeps volumes in use while their tasks are stopped. Only a running container protects them from "docker system prune".
-func (d *Daemon) protectVolumes(ctx context.Context, volumes []string) (release func(), err error) {
+func (t *taskRuntime) protectVolumes(ctx context.Context, volumes []string) (release func(), err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute) // nobody would remove an incomplete container
 	defer cancel()
-	_, release, err = d.startHolder(ctx, helper.MovePrefix, helper.Spec{Volumes: volumes})
+	_, release, err = t.startHolder(ctx, helper.MovePrefix, helper.Spec{Volumes: volumes})
 	return release, err
 }
 
-func (d *Daemon) startHolder(ctx context.Context, prefix string, spec helper.Spec) (id string, remove func(), err error) {
+func (t *taskRuntime) startHolder(ctx context.Context, prefix string, spec helper.Spec) (id string, remove func(), err error) {
 	if spec.Program, err = os.Executable(); err != nil {
 		return "", nil, err
 	}
-	if err := d.runner.Helpers.RemoveStale(ctx, ""); err != nil { // left over if the daemon was killed
+	if err := t.runner.Helpers.RemoveStale(ctx, ""); err != nil { // left over if the daemon was killed
 		return "", nil, err
 	}
 	spec.Name, spec.Args = prefix+strings.ToLower(rand.Text()[:12]), []string{HoldCommand}
-	container, err := d.runner.Helpers.Start(ctx, spec)
+	container, err := t.runner.Helpers.Start(ctx, spec)
 	if err != nil {
 		return "", nil, err
 	}
 	return container.ID(), func() {
 		if err := container.Close(); err != nil {
-			d.log.Warn("cannot remove a container of meshd", "container", spec.Name, "error", err)
+			t.log.Warn("cannot remove a container of meshd", "container", spec.Name, "error", err)
 		}
 	}, nil
 }

@@ -135,6 +135,9 @@ func (d *Driver) Run(ctx context.Context) error {
 	return err
 }
 
+// Close closes the socket of a driver that has not run. Run closes it itself.
+func (d *Driver) Close() error { return d.listener.Close() }
+
 // Handler serves the driver's calls.
 func (d *Driver) Handler() http.Handler {
 	mux := http.NewServeMux()

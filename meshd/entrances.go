@@ -1,0 +1,64 @@
+package meshd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+
+	"github.com/meshd/meshd/meshd/host/sockets"
+	"github.com/meshd/meshd/meshd/web/storage/message"
+)
+
+// entrances are the sockets at which the daemon takes requests, and the log of these requests. Other parts serve them.
+type entrances struct {
+	api []net.Listener
+	// storage connects this node's HTTP proxy to the cluster's certificates.
+	storage net.Listener
+	audit   io.Writer
+}
+
+func (e *entrances) open(_ context.Context, cfg Config) (err error) {
+	for _, dir := range []string{cfg.StateDir, cfg.driverDir(), cfg.RunDir, cfg.PluginDir, filepath.Dir(cfg.Socket)} {
+		if err := os.MkdirAll(dir, 0o711); err != nil {
+			return fmt.Errorf("create directory: %w", err)
+		}
+	}
+	if e.api, err = sockets.Open(sockets.Config{Path: cfg.Socket, Group: cfg.Group, Logger: cfg.Logger}); err != nil {
+		return err
+	}
+	handoff, err := sockets.ListenHandoff(handoffSocket(cfg.RunDir))
+	if err != nil {
+		return err
+	}
+	e.api = append(e.api, handoff)
+	if e.storage, err = sockets.Listen(message.Socket(cfg.RunDir), ""); err != nil {
+		return err
+	}
+	if err := os.Chmod(message.Socket(cfg.RunDir), 0o600); err != nil { // it gives access to private keys
+		return err
+	}
+	hosts, err := cfg.tcp().Listen()
+	if err != nil {
+		return err
+	}
+	e.api = append(e.api, hosts...)
+	e.audit, err = cfg.openAudit()
+	return err
+}
+
+func (*entrances) start(context.Context, *loops) {}
+
+func (e *entrances) close() {
+	for _, l := range e.api {
+		l.Close()
+	}
+	if e.storage != nil {
+		e.storage.Close()
+	}
+	if file, ok := e.audit.(*os.File); ok && file != os.Stdout {
+		file.Close()
+	}
+}
