@@ -95,14 +95,14 @@ func (w *worker) watchClaim(ctx context.Context) {
 	})
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.claim = protocol.Claim{}
+	w.found.Claim = protocol.Claim{}
 }
 
 // setClaim tells the data plane of a result at once, and the managers until they have it.
 func (w *worker) setClaim(c protocol.Claim) {
 	w.mu.Lock()
-	known := c == w.claim && c == w.task.Claim
-	w.claim = c
+	known := c == w.found.Claim && c == w.task.Claim
+	w.found.Claim = c
 	w.mu.Unlock()
 	// Without a session, the node would not hear that another task has taken over.
 	deposed := c.Failure != "" && c.Failure != claim.NoResponse && !w.agent.Connected()

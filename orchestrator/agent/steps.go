@@ -185,7 +185,7 @@ func (w *worker) noteProcess(process Process) {
 	exposed := process.Exposed[:min(len(process.Exposed), protocol.MaxExposed)]
 	w.agent.expose(w.assignment(), exposed)
 	w.setStatus(func(s *swarm.TaskStatus) {
-		w.exposed = exposed
+		w.found.Exposed = exposed
 		s.ContainerStatus = &swarm.ContainerStatus{ContainerID: w.container.ID, PID: process.PID}
 		s.PortStatus.Ports = protocol.HostPorts(w.task.Endpoint)
 	})

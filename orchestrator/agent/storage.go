@@ -178,6 +178,6 @@ func (w *worker) markVolumes(ctx context.Context) {
 	if len(marks) > 0 {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.marks = marks
+		w.found.Marks = marks
 	}
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // worker runs one task.
@@ -36,12 +35,11 @@ type worker struct {
 	gone bool
 	// launched is the ID of the container from its start until the task has ended.
 	launched string
-	claim    protocol.Claim
+	// found has the fields of the status beyond Status and Reason, which update adds.
+	found protocol.StatusUpdate
 	// Only the worker's goroutine writes these.
-	status  swarm.TaskStatus
-	why     reasons.Task
-	exposed []uint16 // ports of the container's image, once it runs
-	marks   mark.Set // of the volumes that the managers knew no mark of, once it starts
+	status swarm.TaskStatus
+	why    reasons.Task
 
 	// removing is set while a container that has stopped is being removed.
 	removing atomic.Bool
@@ -147,7 +145,8 @@ func (w *worker) mayRun() bool {
 func (w *worker) update() protocol.StatusUpdate {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	u := protocol.StatusUpdate{TaskID: w.id, Status: w.status, Exposed: w.exposed, Marks: w.marks, Claim: w.claim}
+	u := w.found
+	u.TaskID, u.Status = w.id, w.status
 	if w.why != 0 || w.status.Err != "" {
 		u.Reason = new(w.why)
 	}

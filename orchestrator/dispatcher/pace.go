@@ -67,14 +67,17 @@ func (d *Dispatcher) reportSize(req protocol.StatusReport) (logged, told int) {
 			if t == nil || !reportableState(u.Status.State) {
 				continue
 			}
-			if s := storedStatus(v, t, u.Status, now, &compared); advances(t.Status, s) || storedClaim(t.Status, t.Claim, u) != t.Claim {
-				logged += updateSize + len(s.Message) + len(s.Err) + min(len(u.Claim.Failure), protocol.MaxStatusText)
-				if u.Claim.Passes != t.Claim.Passes {
-					told += endpointSize
-				}
-				if ports := exposedPorts(u); len(ports) > 0 && len(t.Exposed) > 0 && !slices.Equal(ports, t.Exposed) {
-					told += endpointSize
-				}
+			u.Status = storedStatus(v, t, u.Status, now, &compared)
+			next, changed := mergeStatus(statusOf(t), u)
+			if !changed {
+				continue
+			}
+			logged += updateSize + len(u.Status.Message) + len(u.Status.Err) + min(len(u.Claim.Failure), protocol.MaxStatusText)
+			if u.Claim.Passes != t.Claim.Passes {
+				told += endpointSize
+			}
+			if len(t.Exposed) > 0 && !slices.Equal(next.Exposed, t.Exposed) {
+				told += endpointSize
 			}
 		}
 	})

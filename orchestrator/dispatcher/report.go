@@ -1,18 +1,14 @@
 package dispatcher
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/netip"
 	"time"
 
-	"github.com/moby/moby/api/types/swarm"
-
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
@@ -147,51 +143,52 @@ func (d *Dispatcher) store(ctx context.Context, batch []report) error {
 
 // applyReports merges the reports into one update per object.
 func applyReports(tx *store.Tx, batch []report, now time.Time) {
-	status, exposed, marks := map[string]swarm.TaskStatus{}, map[string][]uint16{}, map[string]mark.Set{}
-	var order []string
-	why, claims := map[string]*reasons.Task{}, map[string]protocol.Claim{}
+	var started []*store.Task
+	marks := map[string]mark.Set{}
+	for _, u := range newestStatuses(tx.View, batch, now) {
+		t := *tx.Task(u.TaskID)
+		if !tasklife.Started(&t) {
+			started, marks[t.ID] = append(started, &t), u.Marks
+		}
+		setStatus(&t, u)
+		tx.Update(&t)
+	}
+	volumes.Record(tx, started, marks) // in the same batch, so that no client reaches a task whose volumes are not recorded
 	descriptions := map[string]report{}
 	for _, r := range batch {
 		if r.description != nil {
 			descriptions[r.node] = r
 		}
+	}
+	applyDescriptions(tx, descriptions)
+}
+
+// newestStatuses returns the status to store for each task that the reports change, in the order of the first change.
+func newestStatuses(v *store.View, batch []report, now time.Time) []protocol.StatusUpdate {
+	var out []protocol.StatusUpdate
+	position := map[string]int{}
+	for _, r := range batch {
 		compared := 0
 		for _, u := range r.updates {
-			t := tx.Task(u.TaskID)
+			t := v.Task(u.TaskID)
 			if t == nil || checkOwner(t, r.node) != nil || !reportableState(u.Status.State) {
 				continue
 			}
-			old, seen := status[t.ID]
-			if !seen {
-				old, claims[t.ID] = t.Status, t.Claim
+			old := statusOf(t)
+			i, seen := position[t.ID]
+			if seen {
+				old = out[i]
 			}
-			claim := storedClaim(old, claims[t.ID], u)
-			if u.Status = storedStatus(tx.View, t, u.Status, now, &compared); !advances(old, u.Status) && claim == claims[t.ID] {
-				continue
-			}
-			if !seen {
-				order = append(order, t.ID)
-			}
-			status[t.ID], marks[t.ID], why[t.ID], claims[t.ID] = u.Status, u.Marks, u.Reason, claim
-			if len(u.Exposed) > 0 {
-				exposed[t.ID] = exposedPorts(u)
+			u.Status = storedStatus(v, t, u.Status, now, &compared)
+			next, changed := mergeStatus(old, u)
+			switch {
+			case changed && seen:
+				out[i] = next
+			case changed:
+				position[t.ID] = len(out)
+				out = append(out, next)
 			}
 		}
 	}
-	var started []*store.Task
-	for _, id := range order {
-		t := *tx.Task(id)
-		if !tasklife.Started(&t) {
-			started = append(started, &t)
-		}
-		t.Status, t.Claim = status[id], claims[id]
-		t.SetReason(*cmp.Or(why[id], new(reasons.TaskFromText(t.Status))))
-		finishReload(&t)
-		if ports := exposed[id]; ports != nil {
-			t.Exposed = ports
-		}
-		tx.Update(&t)
-	}
-	volumes.Record(tx, started, marks) // in the same batch, so that no client reaches a task whose volumes are not recorded
-	applyDescriptions(tx, descriptions)
+	return out
 }

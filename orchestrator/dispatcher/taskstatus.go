@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -60,9 +61,31 @@ func reportableState(s swarm.TaskState) bool {
 	return false
 }
 
-// exposedPorts returns the ports of an image as they are stored.
-func exposedPorts(u protocol.StatusUpdate) []uint16 {
-	return u.Exposed[:min(len(u.Exposed), protocol.MaxExposed)]
+// statusOf returns the stored status of a task, as far as mergeStatus needs it.
+func statusOf(t *store.Task) protocol.StatusUpdate {
+	return protocol.StatusUpdate{TaskID: t.ID, Status: t.Status, Exposed: t.Exposed, Claim: t.Claim}
+}
+
+// setStatus writes a result of mergeStatus into a task.
+func setStatus(t *store.Task, u protocol.StatusUpdate) {
+	t.Status, t.Exposed, t.Claim = u.Status, u.Exposed, u.Claim
+	t.SetReason(*cmp.Or(u.Reason, new(reasons.TaskFromText(u.Status))))
+	finishReload(t)
+}
+
+// mergeStatus returns the status that follows old after a report, and whether it needs to be stored. The report's Status is a result
+// of storedStatus.
+func mergeStatus(old, reported protocol.StatusUpdate) (next protocol.StatusUpdate, changed bool) {
+	next = reported
+	next.Exposed, next.Claim = old.Exposed, old.Claim
+	if len(reported.Exposed) > 0 {
+		next.Exposed = reported.Exposed[:min(len(reported.Exposed), protocol.MaxExposed)]
+	}
+	if reported.Status.State == swarm.TaskStateRunning && !tasklife.Before(swarm.TaskStateRunning, old.Status.State) {
+		reported.Claim.Failure = protocol.Printable(protocol.Truncate(reported.Claim.Failure, protocol.MaxStatusText))
+		next.Claim = cmp.Or(reported.Claim, old.Claim)
+	}
+	return next, advances(old.Status, next.Status) || next.Claim != old.Claim
 }
 
 // storedStatus returns a reported status as it is stored. Texts have a limited length, ports are
@@ -82,15 +105,6 @@ func storedStatus(v *store.View, t *store.Task, s swarm.TaskStatus, now time.Tim
 	}
 	s.PortStatus.Ports = hostPorts(v, t, s.PortStatus.Ports, compared)
 	return s
-}
-
-// storedClaim returns the claim that a task with this status and claim has after an update.
-func storedClaim(old swarm.TaskStatus, claim protocol.Claim, u protocol.StatusUpdate) protocol.Claim {
-	if u.Status.State != swarm.TaskStateRunning || tasklife.Before(swarm.TaskStateRunning, old.State) {
-		return claim
-	}
-	u.Claim.Failure = protocol.Printable(protocol.Truncate(u.Claim.Failure, protocol.MaxStatusText))
-	return cmp.Or(u.Claim, claim)
 }
 
 // maxComparedPorts limits the ports of services that are compared with those in one report, because the
