@@ -30,28 +30,31 @@ var rlimits = []string{"as", "core", "cpu", "data", "fsize", "locks", "memlock",
 func processViolations(c *swarm.ContainerSpec) (out violations) {
 	for _, e := range c.Env {
 		if e == "" || e[0] == '=' {
-			out.add(fault.Invalid("ContainerSpec: Env: %q has no name", e))
+			out.add(cause{rule: "variable", value: e}, fault.Invalid("ContainerSpec: Env: %q has no name", e))
 		}
 	}
 	if c.Dir != "" && !path.IsAbs(c.Dir) {
-		out.add(fault.Invalid("ContainerSpec: Dir: the working directory %q must be an absolute path", c.Dir))
+		out.add(cause{rule: "directory", value: c.Dir},
+			fault.Invalid("ContainerSpec: Dir: the working directory %q must be an absolute path", c.Dir))
 	}
 	if len(c.Command) == 1 && c.Command[0] == "" && len(c.Args) == 0 {
-		out.add(fault.Invalid("ContainerSpec: Command: an empty command removes that of the image and requires Args"))
+		out.add(cause{rule: "empty command"},
+			fault.Invalid("ContainerSpec: Command: an empty command removes that of the image and requires Args"))
 	}
 	if len(c.Hostname) > maxHostname && !strings.Contains(c.Hostname, "{{") {
-		out.add(fault.Invalid("ContainerSpec: Hostname %q is longer than %d characters", c.Hostname, maxHostname))
+		out.add(cause{rule: "hostname", value: c.Hostname},
+			fault.Invalid("ContainerSpec: Hostname %q is longer than %d characters", c.Hostname, maxHostname))
 	}
 	if c.StopSignal != "" {
 		if _, err := signal.ParseSignal(c.StopSignal); err != nil {
-			out.add(fault.Invalid("ContainerSpec: StopSignal: %v", err))
+			out.add(cause{rule: "signal", value: c.StopSignal}, fault.Invalid("ContainerSpec: StopSignal: %v", err))
 		}
 	}
 	for _, name := range c.CapabilityAdd {
-		out.add(validateCapability("CapabilityAdd", name))
+		out.add(cause{rule: "added capability", value: name}, validateCapability("CapabilityAdd", name))
 	}
 	for _, name := range c.CapabilityDrop {
-		out.add(validateCapability("CapabilityDrop", name))
+		out.add(cause{rule: "dropped capability", value: name}, validateCapability("CapabilityDrop", name))
 	}
 	return out
 }
@@ -90,19 +93,22 @@ func validateUlimit(u *container.Ulimit) error {
 	return nil
 }
 
-// validateMountOptions checks a mount whose templates have been expanded.
-func validateMountOptions(m mount.Mount) error {
+// validateMountOptions checks a mount whose templates have been expanded. It returns the first violation.
+func validateMountOptions(m mount.Mount) (cause, error) {
 	if path.Clean(m.Target) == "/" {
-		return fault.Invalid("invalid mount target %q: it must not be the root of the container", m.Target)
+		return cause{rule: "mount at the root", at: m.Target},
+			fault.Invalid("invalid mount target %q: it must not be the root of the container", m.Target)
 	}
 	if o := m.BindOptions; o != nil && o.Propagation != "" && !slices.Contains(mount.Propagations, o.Propagation) {
-		return fault.Invalid("mount %s: invalid MountPropagation: %q", m.Target, o.Propagation)
+		return cause{"propagation", m.Target, o.Propagation},
+			fault.Invalid("mount %s: invalid MountPropagation: %q", m.Target, o.Propagation)
 	}
 	if o := m.TmpfsOptions; o != nil && o.SizeBytes < 0 {
-		return fault.Invalid("mount %s: SizeBytes %d must not be negative", m.Target, o.SizeBytes)
+		return cause{"tmpfs size", m.Target, o.SizeBytes},
+			fault.Invalid("mount %s: SizeBytes %d must not be negative", m.Target, o.SizeBytes)
 	}
 	if m.Type != mount.TypeVolume {
-		return nil
+		return cause{}, nil
 	}
 	driver := ""
 	if o := m.VolumeOptions; o != nil && o.DriverConfig != nil {
@@ -110,11 +116,15 @@ func validateMountOptions(m mount.Mount) error {
 	}
 	switch {
 	case path.IsAbs(m.Source):
-		return fault.Invalid("invalid volume mount source, must not be an absolute path: %s; to mount a directory of the node, use type bind", m.Source)
+		const text = "invalid volume mount source, must not be an absolute path: %s; to mount a directory of the node, use type bind"
+		return cause{rule: "path as a volume", value: m.Source}, fault.Invalid(text, m.Source)
 	case m.Source == "" && m.ReadOnly:
-		return fault.Invalid("mount %s: a volume without a name (Source) cannot be read-only", m.Target)
+		return cause{rule: "read-only anonymous volume", at: m.Target},
+			fault.Invalid("mount %s: a volume without a name (Source) cannot be read-only", m.Target)
 	case m.Source != "" && driver == "local" && !localVolume.MatchString(m.Source):
-		return fault.Invalid("mount %s: invalid name %q for a local volume: it must have at least two characters, begin with a letter or digit, and contain only letters, digits and _.-", m.Target, m.Source)
+		const text = "mount %s: invalid name %q for a local volume: it must have at least two characters, begin with a letter or digit, " +
+			"and contain only letters, digits and _.-"
+		return cause{"volume name", m.Target, m.Source}, fault.Invalid(text, m.Target, m.Source)
 	}
-	return nil
+	return cause{}, nil
 }

@@ -87,8 +87,8 @@ func validateServiceSizes(s *swarm.ServiceSpec) error {
 	return nil
 }
 
-// checkPlacementText checks the size of the placement, which the scheduler compares with every node.
-func checkPlacementText(p *swarm.Placement) error {
+// placementSize returns the number of bytes in the texts of a placement.
+func placementSize(p *swarm.Placement) int {
 	size := 0
 	for _, c := range p.Constraints {
 		size += len(c)
@@ -101,6 +101,11 @@ func checkPlacementText(p *swarm.Placement) error {
 			size += len(f.Spread.SpreadDescriptor)
 		}
 	}
+	return size
+}
+
+// checkPlacementSize limits the placement, which the scheduler compares with every node.
+func checkPlacementSize(size int) error {
 	if size > limits.PlacementText {
 		return fault.Invalid("Placement takes %d bytes, at most %d are allowed", size, limits.PlacementText)
 	}

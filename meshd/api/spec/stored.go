@@ -2,6 +2,8 @@ package spec
 
 import (
 	"cmp"
+	"errors"
+	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -11,14 +13,36 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// violations are errors in a spec that earlier versions of meshd accepted. A service that already has them can
-// still be updated and rolled back if it does not get new ones.
-type violations []error
+// violation is an error in a spec that earlier versions of meshd accepted. A service that already has one can still be updated and
+// rolled back, if it gets no new one.
+type violation struct {
+	cause cause
+	err   error
+}
 
-func (v *violations) add(err error) {
+// cause identifies a violation: it is the same one if the same rule refuses the same values, whatever the message says.
+type cause struct {
+	rule string
+	// at names the element of a list or a map, and value is what the rule refuses. Both must be comparable.
+	at, value any
+}
+
+type violations []violation
+
+// add adds a violation, unless err is nil.
+func (v *violations) add(c cause, err error) {
 	if err != nil {
-		*v = append(*v, err)
+		*v = append(*v, violation{c, err})
 	}
+}
+
+// join returns all violations as one error, or nil.
+func (v violations) join() error {
+	var all []error
+	for _, one := range v {
+		all = append(all, one.err)
+	}
+	return errors.Join(all...)
 }
 
 // CheckNewViolations returns the first violation in a spec that is neither in the current nor in the previous spec
@@ -28,15 +52,15 @@ func CheckNewViolations(s *swarm.ServiceSpec, stored *store.Service) error {
 	if len(found) == 0 {
 		return nil
 	}
-	known := map[string]bool{}
+	known := map[cause]bool{}
 	for _, before := range specsOf(stored) {
-		for _, err := range findViolations(before) {
-			known[err.Error()] = true
+		for _, v := range findViolations(before) {
+			known[v.cause] = true
 		}
 	}
-	for _, err := range found {
-		if !known[err.Error()] {
-			return err
+	for _, v := range found {
+		if !known[v.cause] {
+			return v.err
 		}
 	}
 	return nil
@@ -48,34 +72,36 @@ func findViolations(s *swarm.ServiceSpec) (out violations) {
 	t := &s.TaskTemplate
 	for _, label := range keysOf(s.Labels) {
 		if err := plan.CheckPublishCount(label, s.Labels[label]); err != nil {
-			out.add(fault.Invalid("%v", err))
+			out.add(cause{"publish count", label, strings.Count(s.Labels[label], ",")}, fault.Invalid("%v", err))
 		}
 	}
 	out = append(out, processViolations(t.ContainerSpec)...)
 	if c, err := expandTemplates(s); err != nil {
-		out.add(err)
+		out.add(cause{rule: "templates"}, err)
 	} else {
 		out = append(out, validateTexts(s, c)...)
 		for _, m := range c.Mounts {
 			out.add(validateMountOptions(m))
 		}
 		for _, u := range c.Ulimits {
-			out.add(validateUlimit(u))
+			out.add(cause{rule: "ulimit", value: u.Name}, validateUlimit(u))
 		}
-		if c.Healthcheck != nil {
-			out.add(validateTest(c.Healthcheck.Test))
+		if c.Healthcheck != nil && len(c.Healthcheck.Test) > 0 {
+			out.add(cause{rule: "health check", value: c.Healthcheck.Test[0]}, validateTest(c.Healthcheck.Test))
 		}
 	}
 	if r := t.Resources; r != nil && r.Limits != nil {
-		out.add(validateCPUs(r.Limits.NanoCPUs, minCPULimit))
-		out.add(validateMemory(r.Limits.MemoryBytes, limits.EngineMemory))
+		out.add(cause{rule: "CPU limit", value: r.Limits.NanoCPUs}, validateCPUs(r.Limits.NanoCPUs, minCPULimit))
+		out.add(cause{rule: "memory limit", value: r.Limits.MemoryBytes}, validateMemory(r.Limits.MemoryBytes, limits.EngineMemory))
 	}
 	if p := t.Placement; p != nil {
-		out.add(checkCounts(count{"Placement: Platforms", len(p.Platforms), limits.Constraints}))
-		out.add(checkPlacementText(p))
+		platforms, size := count{"Placement: Platforms", len(p.Platforms), limits.Constraints}, placementSize(p)
+		out.add(cause{rule: "count", value: platforms}, checkCounts(platforms))
+		out.add(cause{rule: "placement size", value: size}, checkPlacementSize(size))
 	}
 	if r := t.Resources; r != nil && r.Reservations != nil {
-		out.add(checkCounts(count{"Resources: Reservations: GenericResources", len(r.Reservations.GenericResources), limits.Generics}))
+		generics := count{"Resources: Reservations: GenericResources", len(r.Reservations.GenericResources), limits.Generics}
+		out.add(cause{rule: "count", value: generics}, checkCounts(generics))
 	}
 	if s.EndpointSpec != nil {
 		out = append(out, portViolations(s.EndpointSpec.Ports)...)
@@ -93,12 +119,14 @@ func portViolations(ports []swarm.PortConfig) (out violations) {
 		}
 		published := publishedPortOf(p)
 		if cmp.Or(modes[published.hostPort], published.mode) != published.mode {
-			out.add(fault.Invalid("EndpointSpec: duplicate published ports provided: %d/%s in both modes", published.port, published.protocol))
+			out.add(cause{rule: "both modes", value: published.hostPort},
+				fault.Invalid("EndpointSpec: duplicate published ports provided: %d/%s in both modes", published.port, published.protocol))
 		}
 		modes[published.hostPort] = published.mode
 	}
 	if names > limits.PortNames {
-		out.add(fault.Invalid("EndpointSpec: the names of the ports take %d bytes, at most %d are allowed", names, limits.PortNames))
+		out.add(cause{rule: "port names", value: names},
+			fault.Invalid("EndpointSpec: the names of the ports take %d bytes, at most %d are allowed", names, limits.PortNames))
 	}
 	return out
 }

@@ -2,7 +2,6 @@ package spec
 
 import (
 	"cmp"
-	"errors"
 	"net/netip"
 	"strings"
 	"time"
@@ -63,9 +62,10 @@ func ValidateTaskDefaults(d swarm.TaskDefaults) error {
 	var t textChecker
 	t.checkDriver("TaskDefaults: LogDriver", d.LogDriver)
 	if size := len(d.LogDriver.Name) + sizeOfMap(d.LogDriver.Options); size > limits.LogDriver {
-		t.add(fault.Invalid("TaskDefaults: LogDriver takes %d bytes, at most %d are allowed because nodes get it with every task", size, limits.LogDriver))
+		const text = "TaskDefaults: LogDriver takes %d bytes, at most %d are allowed because nodes get it with every task"
+		t.add(cause{rule: "log driver size", value: size}, fault.Invalid(text, size, limits.LogDriver))
 	}
-	return errors.Join(t.violations...)
+	return t.join()
 }
 
 // ValidateInit checks a request for a new swarm.

@@ -71,7 +71,8 @@ func (t *textChecker) checkDriver(field string, d *swarm.Driver) {
 		t.checkWords(field, append(keysOf(d.Options), d.Name)...)
 		for _, key := range keysOf(d.Options) {
 			if strings.ContainsFunc(d.Options[key], breaksLine) { // the value may be a password
-				t.add(fault.Invalid("%s: option %q has a line break or another control character", field, key))
+				t.add(cause{"control character in an option", field, key},
+					fault.Invalid("%s: option %q has a line break or another control character", field, key))
 			}
 		}
 	}
@@ -104,7 +105,7 @@ func breaksLine(r rune) bool { return r != '\t' && unicode.IsControl(r) }
 func (t *textChecker) check(field string, all []string, forbidden func(rune) bool) {
 	for _, text := range all {
 		if strings.ContainsFunc(text, forbidden) {
-			t.add(fault.Invalid("%s: %q has a line break or another control character", field, text))
+			t.add(cause{"control character", field, text}, fault.Invalid("%s: %q has a line break or another control character", field, text))
 		}
 	}
 }

@@ -42,6 +42,8 @@ type state struct {
 	// undone is the reason for a rollback that the command did not request, and cause the task that it names.
 	undone string
 	cause  *swarm.Task
+	// undoneIn is the state of the update whose message undone is.
+	undoneIn swarm.UpdateState
 }
 
 // Outcome says whether a change has succeeded.
@@ -80,7 +82,7 @@ func decide(s state, o Observation) (state, Verdict) {
 		return s, Verdict{Outcome: Succeeded, Text: "it does not run again in a rollback"}
 	case o.rollingBack() && !s.Rollback:
 		if s.undone == "" {
-			s.undone, s.cause, s.replicas = strings.TrimPrefix(update.Message, "rollback completed: "), named, nil
+			s.undone, s.undoneIn, s.cause, s.replicas = reasons.CauseOfRollback(update), update.State, named, nil
 		}
 		return decideUndone(s, o)
 	case s.undone != "":
@@ -108,7 +110,7 @@ func decideUndone(s state, o Observation) (state, Verdict) {
 		var back Verdict
 		s, back = decideTasks(s, o)
 		v.Outcome, v.Text = back.Outcome, v.Text+"; rollback in progress: "+back.Text
-	case update.State == swarm.UpdateStateRollbackPaused && update.Message != s.undone:
+	case update.State == swarm.UpdateStateRollbackPaused && s.undoneIn != update.State:
 		v.Text += "; " + update.Message
 	}
 	return s, v

@@ -26,7 +26,7 @@ func (w statusWriter) completeUpdate(unplaced int) {
 	if status.State == swarm.UpdateStateRollbackStarted {
 		message := "rollback completed" + note + unplacedNote(unplaced)
 		if why.RolledBack { // not by a user, who has to learn the reason
-			message = "rollback completed: " + status.Message
+			message = reasons.RolledBackText + status.Message
 		}
 		w.set(swarm.UpdateStateRollbackCompleted, why, message, end)
 		return

@@ -12,6 +12,14 @@ import (
 // Beginnings of errors that are no failures.
 const UncheckedText, AwakeText, SurplusText = "needs a health check: ", "awake: ", "scaled down: "
 
+// RolledBackText precedes the cause in the message of a rollback that a failure has begun, once it is complete.
+const RolledBackText = "rollback completed: "
+
+// CauseOfRollback returns the part of an update's message that says why it is rolled back. It is the same before and after the end.
+func CauseOfRollback(u swarm.UpdateStatus) string {
+	return strings.TrimPrefix(u.Message, RolledBackText)
+}
+
 // TaskFromText returns the reasons of a status that has none stored.
 func TaskFromText(s swarm.TaskStatus) (r Task) {
 	switch {
@@ -68,7 +76,7 @@ func UpdateFromText(u *swarm.UpdateStatus) (r Update) {
 		return r
 	}
 	const noRoom = " (stop-first: no node has room for the old and the new task of a slot at once)"
-	text := strings.Replace(strings.TrimPrefix(u.Message, "rollback completed: "), noRoom, "", 1)
+	text := strings.Replace(CauseOfRollback(*u), noRoom, "", 1)
 	own, _, _ := strings.Cut(text, ": ") // the error of a task may follow
 	r = Update{
 		Held:           u.State == swarm.UpdateStateUpdating && strings.HasPrefix(own, "waiting for "),
