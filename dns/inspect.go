@@ -113,7 +113,7 @@ func nameDifferences(format string, want, have map[string]*records) []Difference
 			out = append(out, Difference{fmt.Sprintf(format, name), fmt.Sprint(w.addrs()), "unknown"})
 		} else if !bytes.Equal(w.v4, h.v4) || !bytes.Equal(w.v6, h.v6) {
 			out = append(out, Difference{fmt.Sprintf(format, name), fmt.Sprint(w.addrs()), fmt.Sprint(h.addrs())})
-		} else if !slices.Equal(w.source.Targets, h.source.Targets) {
+		} else if !w.source.sameRecords(h.source) {
 			out = append(out, Difference{fmt.Sprintf(format, name), fmt.Sprintf("%d targets", len(w.source.Targets)), fmt.Sprintf("%d different targets", len(h.source.Targets))})
 		}
 	}

@@ -25,7 +25,7 @@ type srvRecord struct {
 	additionalCount int
 }
 
-func (r *records) empty() bool { return len(r.v4)+len(r.v6)+len(r.source.Targets) == 0 }
+func (r *records) empty() bool { return len(r.v4)+len(r.v6) == 0 && r.source.onlyAddrs() }
 
 const (
 	sizeA    = 12 + 4

@@ -2,6 +2,7 @@ package dns
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -60,7 +61,7 @@ type Zone struct {
 	Network string
 }
 
-// Name holds the records of one name.
+// Name holds the records of one name. Each kind of record is a list.
 type Name struct {
 	Addrs []netip.Addr
 	// Targets are the answers to SRV queries (RFC 2782).
@@ -71,6 +72,14 @@ type Name struct {
 	// suffix: "web.front" is first service web on network front.
 	Fallback bool
 }
+
+// sameRecords reports whether two names have equal lists of every kind. A test checks that it misses none.
+func (n Name) sameRecords(other Name) bool {
+	return slices.Equal(n.Addrs, other.Addrs) && slices.Equal(n.Targets, other.Targets)
+}
+
+// onlyAddrs reports whether the name has no records other than addresses.
+func (n Name) onlyAddrs() bool { return n.sameRecords(Name{Addrs: n.Addrs}) }
 
 // NotKept is the value of Name.TTL for answers that must not be cached (TTL 0).
 const NotKept time.Duration = -1

@@ -153,10 +153,10 @@ func compileName(z *zone, n Name) *records {
 	return r
 }
 
-// unchanged reports whether the records of a name can be reused. Names with targets always
-// differ, because their records contain addresses of other names of the zone.
+// unchanged reports whether the records of a name can be reused. Names with other records than
+// addresses always differ, because such records may contain addresses of other names of the zone.
 func unchanged(was, is Name) bool {
-	return was.TTL == is.TTL && was.Fallback == is.Fallback && slices.Equal(was.Addrs, is.Addrs) && len(was.Targets)+len(is.Targets) == 0
+	return was.TTL == is.TTL && was.Fallback == is.Fallback && was.sameRecords(is) && is.onlyAddrs()
 }
 
 // sameMap reports whether a and b are the same map, not just equal ones.

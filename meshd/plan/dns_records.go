@@ -111,8 +111,7 @@ func (b *zoneBuilder) add(name string, more dns.Name) {
 	if !known || e.Fallback && !more.Fallback {
 		delete(b.addrs, name)
 		delete(b.targets, name)
-		more.Addrs, more.Targets = slices.Clip(more.Addrs), slices.Clip(more.Targets) // other names may share them
-		b.names[name] = more
+		b.names[name] = clipped(more) // other names may share its lists
 		return
 	}
 	e.Addrs = b.addrs.join(name, e.Addrs, more.Addrs)
@@ -121,6 +120,13 @@ func (b *zoneBuilder) add(name string, more dns.Name) {
 		e.TTL = more.TTL
 	}
 	b.names[name] = e
+}
+
+// clipped returns a name whose lists have no spare room, so that add copies them before it appends. A test checks that these two
+// functions miss no kind of record.
+func clipped(n dns.Name) dns.Name {
+	n.Addrs, n.Targets = slices.Clip(n.Addrs), slices.Clip(n.Targets)
+	return n
 }
 
 // members holds the elements of long lists as sets, by name, to find duplicates fast.

@@ -149,8 +149,7 @@ func (z *zoneNames) join(ids []string, nodes map[string]node, size int) map[stri
 				b.names[name] = is
 				continue
 			}
-			was.Addrs, was.Targets = slices.Clip(was.Addrs), slices.Clip(was.Targets) // they belong to the share
-			b.names[name] = was
+			b.names[name] = clipped(was) // its lists belong to the share
 			b.add(name, is)
 		}
 	}
