@@ -17,7 +17,6 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -180,7 +179,7 @@ func (d *Dataplane) Masked() map[string]bool {
 
 // doubts returns the doubted nodes if the cluster has floating addresses, which promise that the last node still serves.
 func (d *Dataplane) doubts(view agent.View) map[string]bool {
-	if !slices.ContainsFunc(view.Networks, func(n protocol.Network) bool { return len(n.Floating) > 0 }) {
+	if len(view.Settings.Floating) == 0 {
 		return nil
 	}
 	d.mu.Lock()
@@ -362,7 +361,7 @@ func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.
 		Nodes: view.Nodes, Dead: d.Masked(), Doubted: d.doubts(view), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
 		Enforcing: d.cfg.Policy.Active(), Floating: floating.interfaces, Holders: floating.holders, HTTP: proxy.HTTP, HTTPS: proxy.HTTPS,
-		VPN: unexpired(view.VPN), Aliases: aliases,
+		VPN: unexpired(view.VPN), Aliases: aliases, Settings: view.Settings,
 	}
 }
 

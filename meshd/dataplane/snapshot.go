@@ -15,7 +15,7 @@ func (d *Dataplane) Snapshot() observe.View {
 	self, view := d.self, d.view
 	v := observe.View{
 		Self: self.NodeID, Received: len(view.Nodes) > 0,
-		Nodes: view.Nodes, Networks: view.Networks, Tasks: view.Tasks, Devices: unexpired(view.VPN).Devices,
+		Nodes: view.Nodes, Networks: view.Networks, Settings: view.Settings, Tasks: view.Tasks, Devices: unexpired(view.VPN).Devices,
 		Held: maps.Clone(d.held), Behind: maps.Clone(d.behind),
 	}
 	d.mu.Unlock()

@@ -12,10 +12,10 @@ import (
 
 // UserChains returns the chains DOCKER-USER that may deny packets.
 func (d *Dataplane) UserChains(path Datapath) (chains report.UserChains, err error) {
-	common := userchain.Chain{Forwarded: path.Driver == overlay.DriverBridge}
-	for _, n := range d.View().Networks {
+	view := d.View()
+	common := userchain.Chain{Forwarded: path.Driver == overlay.DriverBridge, Restricted: view.Settings.Restricted}
+	for _, n := range view.Networks {
 		if n.Ingress {
-			common.Restricted = n.Restricted
 			for _, s := range n.Subnets {
 				common.Tasks = append(common.Tasks, s.Prefix)
 			}

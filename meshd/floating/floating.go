@@ -123,10 +123,8 @@ func (k *Keeper) Gossip() agent.View {
 // Learn takes the addresses from a view that a manager has sent. It does not block.
 func (k *Keeper) Learn(v agent.View) {
 	var next view
-	for _, n := range v.Networks {
-		if len(n.Floating) > 0 && k.cfg.Dataplane != nil {
-			next = view{n.Floating, v.Nodes, v.GossipKeys}
-		}
+	if len(v.Settings.Floating) > 0 && k.cfg.Dataplane != nil {
+		next = view{v.Settings.Floating, v.Nodes, v.GossipKeys}
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -81,7 +81,7 @@ func (r *rig) start(nodeID string) {
 func (r *rig) link() link { return link{r.loop.Keeper} }
 
 func (r *rig) learn(addrs ...floating.Address) {
-	r.loop.Learn(agent.View{Nodes: []protocol.Node{{ID: "self"}}, GossipKeys: [][]byte{{1}}, Networks: []protocol.Network{{Floating: addrs}}})
+	r.loop.Learn(agent.View{Nodes: []protocol.Node{{ID: "self"}}, GossipKeys: [][]byte{{1}}, Settings: protocol.Settings{Floating: addrs}})
 	r.ok(r.loop.step())
 }
 

@@ -134,6 +134,7 @@ type View struct {
 
 	Nodes    []protocol.Node
 	Networks []protocol.Network
+	Settings protocol.Settings
 	// Tasks contains the tasks assigned to this node that have not ended.
 	Tasks   []protocol.Assignment
 	Devices []protocol.Device

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -54,9 +53,7 @@ func (t *tracer) noteLimits(to netip.Addr) {
 	r.ownFirewall = t.from.managesNetwork
 	r.published = slices.ContainsFunc(t.trace.Steps, func(s Step) bool { return s.Hop == "port" })
 	r.vip = slices.ContainsFunc(t.held.Services, func(s ipvs.Service) bool { return s.VIP == to && !s.Published() })
-	r.floating = slices.ContainsFunc(t.view.Networks, func(n protocol.Network) bool {
-		return slices.ContainsFunc(n.Floating, func(f floating.Address) bool { return f.Addr == to })
-	})
+	r.floating = slices.ContainsFunc(t.view.Settings.Floating, func(f floating.Address) bool { return f.Addr == to })
 	if own, ok := t.resolverClient(); ok {
 		w := t.policy.Owner(t.policy.State.IngressVNI, own)
 		r.limited = w != nil && w.Policy.To.Closed

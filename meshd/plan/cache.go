@@ -119,7 +119,7 @@ func changedNodes(old, now map[string]node) map[string]bool {
 	return out
 }
 
-func sameNode(a, b node) bool { return a.nodeState == b.nodeState && maps.Equal(a.Labels, b.Labels) }
+func sameNode(a, b node) bool { return a.nodeFacts == b.nodeFacts && maps.Equal(a.Labels, b.Labels) }
 
 // concerns reports whether the network has an endpoint on one of the nodes.
 func concerns(n protocol.Network, nodes map[string]bool) bool {

@@ -39,9 +39,9 @@ func devicesOf(in Input, nodes map[string]node, parts map[string]*part) devices 
 	for _, n := range in.Networks {
 		if n.Ingress {
 			if addr, err := netip.ParseAddr(in.VPN.Entry); err == nil {
-				d.entry, _ = gatewayOf(in, n, "", addr)
+				d.entry, _ = gatewayOf(in, "", addr)
 			}
-			d.entries = in.VPN.Entries(n.Floating)
+			d.entries = in.VPN.Entries(in.Settings.Floating)
 			continue
 		}
 		for i := range in.VPN.Devices {
@@ -76,7 +76,7 @@ func (d devices) addRange(n *overlay.Network) {
 	r := overlay.Range{Prefix: d.VPN.Range.Devices(), Routers: []string{vpn.Task}, Parts: d.partsOn(n.ID)}
 	if at := d.nodes[d.entry]; d.entry == d.Self {
 		r.Via = d.VPN.Range.Gateway()
-	} else if at.DataAddr.IsValid() && !at.replaced {
+	} else if at.DataAddr.IsValid() && at.state != nodeReplaced {
 		r.Via, r.Node = d.VPN.Range.Gateway(), at.DataAddr
 	}
 	n.Ranges = append(n.Ranges, r)

@@ -7,8 +7,9 @@ import "github.com/meshd/meshd/orchestrator/protocol"
 func awayIn(n protocol.Network, nodes map[string]node) func(protocol.Endpoint) bool {
 	var served map[string]bool
 	return func(e protocol.Endpoint) bool {
-		if on := nodes[e.NodeID]; on.away || !on.doubted {
-			return on.away
+		on := nodes[e.NodeID]
+		if on.state != nodeDoubted {
+			return on.unavailable()
 		}
 		if served == nil {
 			served = servedBeyondDoubt(n, nodes)
@@ -24,7 +25,8 @@ func servedBeyondDoubt(n protocol.Network, nodes map[string]node) map[string]boo
 		if primaries.excludes(e) {
 			continue
 		}
-		if on := nodes[e.NodeID]; e.State == protocol.EndpointServing && !on.unavailable() && !on.doubted && byService[e.ServiceID].on(on) > 0 {
+		on := nodes[e.NodeID]
+		if e.State == protocol.EndpointServing && on.state == nodeUp && byService[e.ServiceID].on(on) > 0 {
 			served[e.ServiceID] = true
 		}
 	}

@@ -40,7 +40,7 @@ func assembleEgress(in Input, nodes map[string]node, mesh *part) overlay.Exits {
 		origin, _ := egress.Parse(text) // an invalid label allows nothing
 		for _, family := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
 			source := origin.AddrFor(family)
-			gateway, candidate := gatewayOf(in, mesh.from, origin.Node, source)
+			gateway, candidate := gatewayOf(in, origin.Node, source)
 			for _, e := range endpoints {
 				switch i := slices.IndexFunc(e.Addrs, func(a netip.Addr) bool { return a.Is4() == family.Is4() }); {
 				case i < 0:
@@ -63,8 +63,8 @@ func assembleEgress(in Input, nodes map[string]node, mesh *part) overlay.Exits {
 
 // gatewayOf returns the ID of the node with a name or a floating address, or "" if there is none. candidate reports whether packets for
 // the address may arrive at this node before or after it holds it.
-func gatewayOf(in Input, mesh protocol.Network, name string, addr netip.Addr) (id string, candidate bool) {
-	for _, a := range mesh.Floating {
+func gatewayOf(in Input, name string, addr netip.Addr) (id string, candidate bool) {
+	for _, a := range in.Settings.Floating {
 		if a.Addr == addr {
 			return cmp.Or(in.Holders[addr], a.Last.Node), slices.Contains(a.Candidates, in.Self) || slices.Contains(nodeAddrs(in.Floating), addr)
 		}
@@ -85,7 +85,7 @@ func tunnelEnd(in Input, nodes map[string]node, id string) netip.Addr {
 	switch {
 	case id == in.Self:
 		return in.SelfAddr
-	case nodes[id].replaced:
+	case nodes[id].state == nodeReplaced:
 		return netip.Addr{}
 	}
 	return nodes[id].DataAddr

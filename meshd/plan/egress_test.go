@@ -27,7 +27,9 @@ func TestEgress(t *testing.T) {
 		in := fixture()
 		mesh := &in.Networks[0]
 		in.Nodes[1].Hostname, in.Holders = "edge", map[netip.Addr]string{addr("192.0.2.10"): c.holder}
-		mesh.Floating = []floating.Address{{Addr: addr("192.0.2.10"), Last: floating.Claim{Node: "b"}}, {Addr: addr("192.0.2.11"), Candidates: []string{"a"}}}
+		in.Settings.Floating = []floating.Address{
+			{Addr: addr("192.0.2.10"), Last: floating.Claim{Node: "b"}}, {Addr: addr("192.0.2.11"), Candidates: []string{"a"}},
+		}
 		mesh.Endpoints[0].Addrs = append(mesh.Endpoints[0].Addrs, addr("fd00::11"))
 		for i := range mesh.Endpoints {
 			mesh.Endpoints[i].Egress = c.label

@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/route"
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
@@ -41,6 +40,7 @@ type Input struct {
 	// Doubted contains the nodes that do not respond, perhaps through a fault of this one. Load balancers use them as a last resort.
 	Doubted  map[string]bool
 	Networks []protocol.Network
+	Settings protocol.Settings
 	// Tasks are assigned to this node.
 	Tasks []protocol.Assignment
 	// Exposed are the TCP ports that their images name, by task ID.
@@ -98,54 +98,6 @@ type Output struct {
 // Compile returns the desired state for an input. It is deterministic.
 func Compile(in Input) Output { return new(Compiler).Compile(in) }
 
-// node is what names and load balancers know of a node of the cluster.
-type node struct {
-	nodeState
-	Labels map[string]string
-}
-
-// nodeState is the part of a node that == can compare.
-type nodeState struct {
-	Hostname string
-	DataAddr netip.Addr
-	Down     bool
-	// responds is true if the node is down, but its tasks run on.
-	responds bool
-	// away is true if the node is unreachable, whatever the managers report.
-	away bool
-	// doubted is true if the node is in Input.Doubted.
-	doubted bool
-	// replaced is true if the node is down and another node has its data address.
-	replaced bool
-}
-
-// unavailable reports whether tasks on the node cannot serve.
-func (n node) unavailable() bool { return n.Down && !n.responds || n.away }
-
-// lost reports whether an endpoint on the node loses even its open connections.
-func (n node) lost(e protocol.Endpoint) bool {
-	return n.Down && (!n.responds || e.State != protocol.EndpointServing)
-}
-
-// nodesOf returns the nodes by ID. A node never considers itself dead.
-func nodesOf(in Input) map[string]node {
-	nodes := make(map[string]node, len(in.Nodes))
-	holders := make(map[netip.Addr]int, len(in.Nodes))
-	for _, n := range in.Nodes {
-		holders[underlay(n)]++
-	}
-	for _, n := range in.Nodes {
-		nodes[n.ID] = node{Labels: n.Labels, nodeState: nodeState{
-			Hostname: n.Hostname, DataAddr: n.DataAddr, Down: n.Down, away: in.Dead[n.ID] && n.ID != in.Self, doubted: in.Doubted[n.ID],
-			replaced: n.Down && n.DataAddr.IsValid() && holders[underlay(n)] > 1, responds: n.Responds && holders[underlay(n)] == 1,
-		}}
-	}
-	return nodes
-}
-
-// underlay returns a node's data address without its zone, which names an interface of that node.
-func underlay(n protocol.Node) netip.Addr { return n.DataAddr.Unmap().WithZone("") }
-
 // assemble combines the parts of all networks with the state that depends on more than one network.
 func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 	out := Output{
@@ -159,12 +111,10 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 		out.Primaries = append(out.Primaries, parts[n.ID].primaries...)
 		if all := parts[n.ID].served; len(all) > 0 {
 			var balanced []ipvs.Service
-			out.ACME = web.ACME{
-				Directory: label.Value(n.HTTP, label.ACME), Email: n.HTTP[label.ACMEEmail],
-				Roots: []byte(n.HTTP[label.ACMERoots]), Binding: n.HTTP[label.ACMEBinding],
-			}
-			out.Proxies, _ = route.ParseNetworks(n.HTTP[label.HTTPProxies]) // managers have checked them
-			out.SecretsChanged = n.HTTP[protocol.SecretsChanged]
+			account := in.Settings.ACME
+			out.ACME = web.ACME{Directory: account.Directory, Email: account.Email, Roots: []byte(account.Roots), Binding: account.Binding}
+			out.Proxies, _ = route.ParseNetworks(in.Settings.Proxies) // managers have checked them
+			out.SecretsChanged = in.Settings.SecretsChanged
 			out.Forwards = assignForwards(all, in.Forwards)
 			out.Web, balanced = assembleWeb(all, out.Forwards, n.VNI, gateway4(n))
 			out.IPVS.Services = append(out.IPVS.Services, balanced...)
@@ -181,8 +131,8 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) overlay.State {
 	s := overlay.State{ID: in.Self, Local: in.SelfAddr, VXLANPort: in.DataPathPort, WireGuardPort: in.WireGuardPort, ResolverPort: ResolverPort, KeyEpoch: in.KeyEpoch}
 	for _, n := range in.Nodes {
-		if n.ID != in.Self && n.DataAddr.IsValid() && !nodes[n.ID].replaced {
-			down, silent := n.Down && !n.Responds, nodes[n.ID].away || nodes[n.ID].doubted
+		if n.ID != in.Self && n.DataAddr.IsValid() && nodes[n.ID].state != nodeReplaced {
+			down, silent := nodes[n.ID].state == nodeDown, in.Dead[n.ID] || in.Doubted[n.ID]
 			s.Peers = append(s.Peers, overlay.Peer{ID: n.ID, Addr: n.DataAddr, Transport: transport(n), Keys: keys(n), Down: down, Silent: silent})
 		}
 	}
@@ -239,7 +189,7 @@ func keys(n protocol.Node) []wireguard.PublicKey {
 func remoteEndpoints(n protocol.Network, nodes map[string]node, self string) []overlay.Endpoint {
 	addrs := make(map[string]netip.Addr, len(nodes))
 	for id, node := range nodes {
-		if !node.replaced {
+		if node.state != nodeReplaced {
 			addrs[id] = node.DataAddr
 		}
 	}

@@ -26,7 +26,7 @@ func (c *Compiler) assemblePolicy(in Input, d devices) policy.State {
 	for _, n := range in.Networks {
 		s.Routes = append(s.Routes, c.parts[n.ID].policyRoutes()...)
 		if n.Ingress {
-			s.IngressVNI, s.Restricted, s.Nodes = n.VNI, n.Restricted, allNodeAddrs(in)
+			s.IngressVNI, s.Restricted, s.Nodes = n.VNI, in.Settings.Restricted, allNodeAddrs(in)
 			s.VisitorPorts, s.VisitorPortsAt = visitorPorts(in, n, s.Nodes)
 			for _, sub := range n.Subnets {
 				s.Gateways = append(s.Gateways, sub.Gateway)
@@ -135,10 +135,8 @@ func (all workloads) addRoutes(in Input, ingress protocol.Network) {
 // allNodeAddrs returns the addresses of this node, the data addresses of the others, and the floating ones.
 func allNodeAddrs(in Input) []netip.Addr {
 	var out []netip.Addr
-	for _, n := range in.Networks {
-		for _, a := range n.Floating {
-			out = append(out, a.Addr)
-		}
+	for _, a := range in.Settings.Floating {
+		out = append(out, a.Addr)
 	}
 	for _, a := range nodeAddrs(in.Interfaces) {
 		out = append(out, a.Unmap().WithZone(""))

@@ -36,6 +36,7 @@ func TestPolicyIsCompiledOnlyIfNeeded(t *testing.T) {
 	enforcing, restricted := in, large()
 	enforcing.Enforcing = true
 	restricted.Networks[0].Restricted = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+	restricted.Settings = protocol.SettingsOf(restricted.Networks)
 	for name, in := range map[string]Input{"enforcing": enforcing, "restricted": restricted, "label": withPolicy(in, 1, 7, closedTo())} {
 		if s := c.Compile(in).Policy; len(s.Workloads) != 1000 || len(s.Nodes) != 50 || len(s.Gateways) != 1 || s.IngressVNI != 4096 {
 			t.Errorf("%s: %d workloads, %d nodes, gateways %v, VNI %d", name, len(s.Workloads), len(s.Nodes), s.Gateways, s.IngressVNI)

@@ -94,7 +94,7 @@ func routersOf(n protocol.Network, service string, nodes map[string]node, self s
 		}
 		if on := nodes[e.NodeID]; e.NodeID == self {
 			local = append(local, e.TaskID)
-		} else if on.replaced || !on.DataAddr.IsValid() {
+		} else if on.state == nodeReplaced || !on.DataAddr.IsValid() {
 			continue
 		}
 		if holder.TaskID == "" || cmp.Or(rank(e)-rank(holder), e.Slot-holder.Slot, cmp.Compare(e.NodeID, holder.NodeID)) < 0 {

@@ -170,10 +170,8 @@ func (e *Examiner) runTests(
 // unrestricted removes the addresses in restricted ranges, where the node's own refusal would look like a response.
 func (e *Examiner) unrestricted(all []netip.Addr) (rest []netip.Addr, removed bool) {
 	rest = all
-	for _, n := range e.cfg.Dataplane.View().Networks {
-		for _, p := range n.Restricted {
-			rest = slices.DeleteFunc(rest, p.Contains)
-		}
+	for _, p := range e.cfg.Dataplane.View().Settings.Restricted {
+		rest = slices.DeleteFunc(rest, p.Contains)
 	}
 	return rest, len(rest) < len(all)
 }

@@ -248,6 +248,7 @@ func (c *clusterView) view() View {
 	v := View{GossipKeys: c.keys, KeyEpoch: c.epoch, Exposed: maps.Clone(c.exposed), VPN: c.vpn}
 	v.Nodes = slices.SortedFunc(maps.Values(c.nodes), func(a, b protocol.Node) int { return cmp.Compare(a.ID, b.ID) })
 	v.Networks = slices.SortedFunc(maps.Values(c.networks), func(a, b protocol.Network) int { return cmp.Compare(a.ID, b.ID) })
+	v.Settings = protocol.SettingsOf(v.Networks)
 	if len(c.failing) > 0 {
 		c.dropFormerPrimariesLocked(v.Networks)
 	}

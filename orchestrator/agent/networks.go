@@ -35,6 +35,7 @@ type Dataplane interface {
 type View struct {
 	Nodes    []protocol.Node
 	Networks []protocol.Network
+	Settings protocol.Settings
 	// GossipKeys are the keys of gossip between nodes. The first one encrypts.
 	GossipKeys [][]byte
 	// KeyEpoch is the epoch for which this node must have a WireGuard key.

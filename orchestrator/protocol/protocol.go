@@ -261,13 +261,11 @@ type Network struct {
 	Attachable bool              `json:",omitempty"`
 	Labels     map[string]string `json:",omitempty"`
 
-	// HTTP are the labels of the swarm about services that are reached by host name. They are set only on
-	// the ingress network.
-	HTTP map[string]string `json:",omitempty"`
-	// Restricted are the restricted ranges of the swarm. They are set only on the ingress network.
-	Restricted []netip.Prefix `json:",omitempty"`
-	// Floating are the floating addresses of the swarm, in order. They are set only on the ingress network.
-	Floating []floating.Address `json:",omitempty"`
+	// HTTP, Restricted and Floating carry the Settings, and are set only on the ingress network. HTTP has the labels of the swarm about
+	// services that are reached by host name.
+	HTTP       map[string]string  `json:",omitempty"`
+	Restricted []netip.Prefix     `json:",omitempty"`
+	Floating   []floating.Address `json:",omitempty"`
 
 	// Services are sorted by ID, Endpoints by task ID.
 	Services  []Service  `json:",omitempty"`

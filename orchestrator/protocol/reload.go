@@ -20,6 +20,3 @@ func (r Reload) Failed() string { return fmt.Sprintf("reload %d failed", r.Numbe
 func (r Reload) EndsWith(message string) bool {
 	return r.Number > 0 && (message == r.Done() || message == r.Failed())
 }
-
-// SecretsChanged is a key of Network.HTTP. Its value changes when a secret is created, removed or gets other data.
-const SecretsChanged = "secrets-changed"
