@@ -11,13 +11,13 @@ import (
 	"github.com/meshd/meshd/meshd/selftest"
 )
 
-// Daemon is one running node.
+// Daemon is one running node, as the API sees it.
 type Daemon struct {
 	*membership.Membership
 	*selftest.Examiner
 }
 
-// Run runs a node's daemon until ctx ends or an essential part fails.
+// Run runs a node's daemon until ctx ends or a loop of one of its parts fails. Containers keep running after that.
 func Run(ctx context.Context, cfg Config) error {
 	if err := cfg.check(); err != nil {
 		return err
@@ -36,16 +36,17 @@ func Run(ctx context.Context, cfg Config) error {
 		cluster = clusterLink{member}
 	)
 
-	// The parts open and start in this order, and close in the opposite one.
+	// Opening takes a part's sockets, files and kernel objects, and starting runs its loops. Both happen in this order, and stopping
+	// and closing in the opposite one. After a part has failed to open, the later ones are left out.
 	var all parts
 	defer all.close()
 	// Clients wait at the sockets from now on, instead of being refused.
 	open(ctx, &all, in, cfg)
 	// The data plane hands its routes to the proxy, whose process runs only while a service needs it.
 	open(ctx, &all, web, webConfig{Config: cfg, in: in, cluster: cluster, network: network})
-	// It takes over what an earlier daemon has left in the kernel. It closes late, since the engine calls it while tasks stop.
+	// It takes over what an earlier daemon has left in the kernel. It closes late, since the engine may still call its driver.
 	open(ctx, &all, network, dataPlaneConfig{Config: cfg, web: web, cluster: cluster})
-	// The engine's containers, images and volumes. Which tasks they can run depends on the data plane.
+	// The engine's containers, images and volumes. It connects to the engine only when it needs to.
 	open(ctx, &all, tasks, taskConfig{Config: cfg, network: network, cluster: cluster, server: server})
 	// The member carries out the cluster's decisions with the two parts above, so it stops before them.
 	open(ctx, &all, member, memberConfig{Config: cfg, network: network, tasks: tasks, watch: watch, server: server})
@@ -63,8 +64,8 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := sockets.Ready(ctx); err != nil {
 		cfg.Logger.Warn("cannot notify systemd that meshd is ready", "error", err)
 	}
-	failure := member.Resume()
-	tasks.viewers.Resume(ctx)
+	failure := member.Resume() // if it fails, Run tries again
+	tasks.viewers.Resume(ctx)  // the API sockets of running tasks
 	g.Go(func() error { return member.Run(ctx, failure) })
 	network.warnOfMissingAddresses()
 	cfg.Logger.Info("meshd started", "version", cfg.Version, "socket", cfg.Socket)

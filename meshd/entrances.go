@@ -26,7 +26,8 @@ func (e *entrances) open(_ context.Context, cfg Config) (err error) {
 			return fmt.Errorf("create directory: %w", err)
 		}
 	}
-	if e.api, err = sockets.Open(sockets.Config{Path: cfg.Socket, Group: cfg.Group, Logger: cfg.Logger}); err != nil {
+	e.api, err = sockets.Open(sockets.Config{Path: cfg.Socket, Group: cfg.Group, Logger: cfg.Logger})
+	if err != nil {
 		return err
 	}
 	handoff, err := sockets.ListenHandoff(handoffSocket(cfg.RunDir))
@@ -34,7 +35,8 @@ func (e *entrances) open(_ context.Context, cfg Config) (err error) {
 		return err
 	}
 	e.api = append(e.api, handoff)
-	if e.storage, err = sockets.Listen(message.Socket(cfg.RunDir), ""); err != nil {
+	e.storage, err = sockets.Listen(message.Socket(cfg.RunDir), "")
+	if err != nil {
 		return err
 	}
 	if err := os.Chmod(message.Socket(cfg.RunDir), 0o600); err != nil { // it gives access to private keys

@@ -45,7 +45,8 @@ type taskRuntime struct {
 
 func (t *taskRuntime) open(ctx context.Context, cfg taskConfig) (err error) {
 	t.log = cfg.Logger
-	if t.credentials, err = credentials.New(cfg.CredentialHelpers); err != nil {
+	t.credentials, err = credentials.New(cfg.CredentialHelpers)
+	if err != nil {
 		return err
 	}
 	program, err := os.Executable()
