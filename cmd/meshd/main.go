@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"strings"
 	_ "time/tzdata" // schedules name time zones, and small systems have no database of them
 
@@ -137,16 +138,14 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 	if self, err := os.Executable(); err == nil {
 		cfg.HTTPProxy = filepath.Join(filepath.Dir(self), "meshd-http")
 	}
-	var help strings.Builder
-	flags.SetOutput(&help)
-	flags.PrintDefaults()
+	help := describe(flags)
 	flags.SetOutput(io.Discard) // it would print all flags after each error
 	// This flag of earlier versions still works. It is defined last, so that the help does not list it.
 	flags.StringVar(&cfg.LoadBalancer, "load-balancer", "auto", "")
 	err := flags.Parse(joinValue(args, "direct-routing"))
 	switch {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprint(out, "Usage: meshd [FLAG...]\n\nThe daemon of one node of a cluster, beside its Docker Engine.\n\n", help.String())
+		fmt.Fprint(out, "Usage: meshd [FLAG...]\n\nThe daemon of one node of a cluster, beside its Docker Engine.\n\n", help)
 		return cfg, errHelpOrVersion
 	case err != nil:
 		return cfg, err
@@ -213,4 +212,12 @@ func joinValue(args []string, name string) (joined []string) {
 		}
 	}
 	return joined
+}
+
+// describe returns the list of flags, spelled with two dashes as in the manual. Package flag prints one, and accepts both.
+func describe(flags *flag.FlagSet) string {
+	var list strings.Builder
+	flags.SetOutput(&list)
+	flags.PrintDefaults()
+	return regexp.MustCompile(`(?m)^  -(\S\S)`).ReplaceAllString(list.String(), "  --$1")
 }

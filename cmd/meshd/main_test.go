@@ -18,8 +18,8 @@ func TestUsage(t *testing.T) {
 		args, want string
 		status     int
 	}{
-		{"--help", "-data-path-port", 0},
-		{"-h", "-data-path-port", 0},
+		{"--help", "\n  --data-path-port", 0},
+		{"-h", "\n  --data-path-port", 0},
 		{"--version", "meshd version ", 0},
 		{"--nonsense", "not defined: -nonsense", 2},
 		{"nonsense", `unexpected argument "nonsense"`, 2},
