@@ -38,7 +38,7 @@ func benchEncryption(ctx context.Context, l *lab.Lab, o netOptions) (err error) 
 		stop := b.serveOn("node2", addr)
 		defer func() { err = errors.Join(err, stop()) }()
 	}
-	plain, err := b.pair(ctx, "clear", "node2")
+	plain, err := b.pair(ctx, "clear")
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func benchEncryption(ctx context.Context, l *lab.Lab, o netOptions) (err error) 
 	if err != nil {
 		return err
 	}
-	encrypted, err := b.pair(ctx, "encrypted", "node2", store.OptionEncrypted)
+	encrypted, err := b.pair(ctx, "encrypted", store.OptionEncrypted)
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func benchEncryption(ctx context.Context, l *lab.Lab, o netOptions) (err error) 
 // pair is two containers on their own network.
 type pair struct{ caller, far instance }
 
-func (b *netBench) pair(ctx context.Context, name, far string, options ...string) (p pair, err error) {
+func (b *netBench) pair(ctx context.Context, name string, options ...string) (p pair, err error) {
 	set := map[string]string{}
 	for _, o := range options {
 		set[o] = ""
@@ -75,7 +75,7 @@ func (b *netBench) pair(ctx context.Context, name, far string, options ...string
 	if err := b.onNetwork(ctx, name, set); err != nil {
 		return p, err
 	}
-	if p.far, err = b.service(ctx, name+"-far", far, "sample", "bench-serve"); err != nil {
+	if p.far, err = b.service(ctx, name+"-far", "node2", "sample", "bench-serve"); err != nil {
 		return p, err
 	}
 	p.caller, err = b.service(ctx, name+"-caller", "node1", "sleep")

@@ -25,7 +25,7 @@ func benchVPN(ctx context.Context, l *lab.Lab, o netOptions) (err error) {
 	}
 	stop := b.serveOn("node2", far)
 	defer func() { err = errors.Join(err, stop()) }()
-	ours, err := b.pair(ctx, "vpn", "node2")
+	ours, err := b.pair(ctx, "vpn")
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func benchVPN(ctx context.Context, l *lab.Lab, o netOptions) (err error) {
 		if err != nil {
 			return err
 		}
-		theirs, err := base.pair(ctx, "vpn", "node2")
+		theirs, err := base.pair(ctx, "vpn")
 		if err != nil {
 			return err
 		}

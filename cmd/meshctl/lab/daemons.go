@@ -79,10 +79,10 @@ func (l *Lab) waitDaemon(ctx context.Context, node, daemon string, socket string
 		return try(ctx, socket)
 	})
 	if ended {
-		return fmt.Errorf("%s: %s exited; last log lines:\n%s", node, daemon, tail(l.logPath(node, daemon), 10))
+		return fmt.Errorf("%s: %s exited; last log lines:\n%s", node, daemon, tail(l.logPath(node, daemon)))
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %s does not respond: %w\n%s", node, daemon, err, tail(l.logPath(node, daemon), 10))
+		return fmt.Errorf("%s: %s does not respond: %w\n%s", node, daemon, err, tail(l.logPath(node, daemon)))
 	}
 	l.logf("%s: %s up (%.1fs)", node, daemon, time.Since(began).Seconds())
 	return nil

@@ -63,7 +63,7 @@ func startGateway(ctx context.Context, lab string) error {
 	}
 	if err != nil {
 		_ = cmd.Process.Kill()
-		return fmt.Errorf("start %s: %w\n%s", gatewayProgram, errors.Join(err, cmd.Wait()), tail(log.Name(), 10))
+		return fmt.Errorf("start %s: %w\n%s", gatewayProgram, errors.Join(err, cmd.Wait()), tail(log.Name()))
 	}
 	return cmd.Process.Release()
 }

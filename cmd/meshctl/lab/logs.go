@@ -46,7 +46,8 @@ func (l *Lab) Said(node string, from time.Time) (lines []string, err error) {
 }
 
 // tail returns the last lines of a file for an error message.
-func tail(path string, lines int) string {
+func tail(path string) string {
+	const lines = 10
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return ""

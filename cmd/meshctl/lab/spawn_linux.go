@@ -55,7 +55,7 @@ func spawnInit(lab, node string) (process, error) {
 	}
 	if err != nil {
 		err = errors.Join(err, cmd.Wait())
-		return process{}, fmt.Errorf("init of %s: %w\n%s", node, err, tail(log.Name(), 10))
+		return process{}, fmt.Errorf("init of %s: %w\n%s", node, err, tail(log.Name()))
 	}
 	p, err := findProcess(cmd.Process.Pid)
 	return p, errors.Join(err, cmd.Process.Release())
