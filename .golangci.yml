@@ -23,6 +23,13 @@ linters:
       checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022]
     lll: # test/run/lint.sh enables it for new lines
       line-length: 140
+    gocritic: # and this one
+      disable-all: true
+      enabled-checks: [ruleguard]
+      settings:
+        ruleguard:
+          failOn: all
+          rules: ${base-path}/test/run/rules.go
     exhaustive:
       default-signifies-exhaustive: true
     forbidigo:

@@ -5,8 +5,8 @@ set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 exec </dev/null
 failed=0
-# Lines that are older than the limit may stay longer.
-limit_added=$(git log --format=%H -S line-length -- .golangci.yml | tail -n 1)
+# Lines that are older than the rules for new lines may stay as they are.
+rules_added=$(git log --format=%H --diff-filter=A -- test/run/rules.go | tail -n 1)
 [ $# -gt 0 ] || set -- ./...
 say()     { echo "lint: $*"; }
 problem() { echo "lint: FAIL: $*" >&2; failed=1; }
@@ -53,8 +53,8 @@ fi
 if [ -x build/lint/golangci-lint ]; then
 	say "golangci-lint, which includes go vet"
 	build/lint/golangci-lint run "$@" || problem "golangci-lint"
-	say "the length of new lines"
-	build/lint/golangci-lint run --enable-only lll --new-from-rev "${limit_added:-HEAD}" "$@" || problem "new lines are too long"
+	say "new lines: their length, and the headers of if statements"
+	build/lint/golangci-lint run --enable-only lll,gocritic --new-from-rev "${rules_added:-HEAD}" "$@" || problem "new lines"
 else
 	skip "no golangci-lint: make lint installs it"
 	say "go vet"
