@@ -91,6 +91,7 @@ deploy_app() {
 	local node page
 	say "Build a Compose project from its source, with PostgreSQL and HTTPS, and without a registry"
 	cp -r examples/guestbook "$app"
+	echo "    python and postgres are stand-ins from this distribution's packages, since the lab cannot pull images."
 	logged meshctl load --quiet --input build/guestbook/bases.tar
 	od -An -N16 -tx1 /dev/urandom | tr -d ' ' >"$work/password"
 	logged meshctl secret create guestbook-password "$work/password"
@@ -177,7 +178,7 @@ suggest() {
   docker service ls
   docker service scale demo_web=6
   meshctl compose -f $app/compose.yaml up --build    # after a change in $app
-  meshctl stack rollback guestbook    # back to the earlier version
+  meshctl stack rollback guestbook    # undoes that change
   meshctl doctor
 END
 	[ -n "${CONTAINER:-}" ] || echo "  make build    # optimized programs, and restic, which backups of volumes need"
