@@ -33,8 +33,8 @@ var (
 	Fence = services.declare("mesh.fence", "=true", Label{Check: switchOr(), Needs: feature.Leases, spelling: trueFalse},
 		"Runs at most one copy of each replica. Tasks stop without a quorum.")
 	History = services.declare("mesh.history", "=36h", Label{Parser: "reaper"}, "Removes exited tasks and their logs after this time, except each replica's newest.")
-	VIP     = services.declare("mesh.vip", "=10.7.0.50", Label{Parser: "allocator"},
-		"A fixed virtual IP. For several networks, write `front=10.7.0.50,back=10.8.0.50`.")
+	VIP     = services.declare("mesh.vip", "=10.107.0.50", Label{Parser: "allocator"},
+		"A fixed virtual IP. For several networks, write `front=10.107.0.50,back=10.108.0.50`.")
 	Ranges = services.declare("mesh.ranges", "=10.8.0.0/24", Label{Parser: "ranges", Needs: feature.Routing},
 		"Tasks may route or use these addresses. Name networks as in `mesh.vip`.")
 	StableIP = services.declare("mesh.stable-ip", "=true", Label{Parser: "allocator", spelling: goBool},

@@ -116,6 +116,16 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
+func TestIndexListsEveryPage(t *testing.T) {
+	all := documents(t)
+	for name := range all {
+		page, inManual := strings.CutPrefix(name, "docs/")
+		if inManual && page != "README.md" && !strings.Contains(all["docs/README.md"], "]("+page+")") {
+			t.Errorf("docs/README.md does not list %s", page)
+		}
+	}
+}
+
 // anchors returns the names by which links refer to the headings of a page.
 func anchors(text string) (names []string) {
 	dropped := regexp.MustCompile(`\]\(.*\)|[^a-z0-9 -]`)
