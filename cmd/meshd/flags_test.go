@@ -23,7 +23,7 @@ func documentedFlags(t *testing.T) map[string]string {
 	var help bytes.Buffer
 	run([]string{"--help"}, &help, io.Discard)
 	flags := map[string]string{}
-	for _, m := range regexp.MustCompile(`(?m)^  -(\S+) ?(\S*)`).FindAllStringSubmatch(help.String(), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^  --?(\S+) ?(\S*)`).FindAllStringSubmatch(help.String(), -1) {
 		flags[m[1]] = m[2]
 	}
 	if len(flags) < 30 {

@@ -95,7 +95,7 @@ func TestReferenceHasTheFlags(t *testing.T) {
 	var help bytes.Buffer
 	run([]string{"--help"}, &help, io.Discard)
 	want := "| flag | effect |\n|---|---|\n"
-	for _, m := range regexp.MustCompile(`(?m)^  -([a-z]\S+.*)\n\s+(.+)$`).FindAllStringSubmatch(help.String(), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^  --([a-z]\S+.*)\n\s+(.+)$`).FindAllStringSubmatch(help.String(), -1) {
 		want += "| `--" + m[1] + "` | " + m[2] + " |\n"
 	}
 	page, err := os.ReadFile("../../docs/reference.md")

@@ -34,4 +34,4 @@ meshctl node update --availability active node3 >/dev/null
 mv /mnt/dumps/shop-*.dump shop.dump
 follow dump-and-restore-2
 page=docs/details.md
-follow clusters-of-earlier-versions
+follow clusters-from-release-02-or-01-do-not-pin-volumes
