@@ -68,7 +68,7 @@ func newRig(t testing.TB) *rig {
 	return r
 }
 
-// Set also waits for the sweep that it may start. Beside packets, a sweep corrects the counts only roughly, and the tests expect exact ones.
+// Set also waits for the sweep that it may start. Beside packets, a sweep corrects the counts only roughly, and tests expect exact ones.
 func (r *rig) Set(s policy.State, grants []policy.Grant) error {
 	err := r.Filter.Set(s, grants)
 	r.sweeping.Lock()
