@@ -2,25 +2,39 @@ package doctor
 
 import (
 	"context"
+	"fmt"
+	"os"
 	"path"
 	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/meshd/meshd/internal/proc"
 	"github.com/meshd/meshd/meshd/host/machine"
 )
 
+const checkSocket = "docker socket"
+
 func dockerSocket(engine string, info engineInfo) Finding {
-	const check = "docker socket"
 	if machine.HasDockerSocket(engine) {
-		return passed(check, "%s shows the cluster", machine.DockerSocket)
+		return movedSocket(machine.DockerSocket)
 	}
-	f := passed(check, "%s leads to the engine, so docker shows no cluster here, and its prunes spare no data", machine.DockerSocket)
+	f := passed(checkSocket, "%s leads to the engine, so docker shows no cluster here, and its prunes spare no data", machine.DockerSocket)
 	if !info.inSwarm() {
 		f.Advice = "to give it to meshd, run: meshctl setup --docker-socket"
 	}
 	return f
+}
+
+// movedSocket judges Docker's usual socket on a machine whose engine listens elsewhere.
+func movedSocket(usual string) Finding {
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", proc.Listener(usual))) // a user may be unable to connect
+	if string(name) == "dockerd\n" {
+		return problem(checkSocket, "remove the engine's -H for this socket, then: systemctl restart docker meshd-docker.socket",
+			"the engine has taken %s back, so docker shows no cluster here, and its prunes spare no data", usual)
+	}
+	return passed(checkSocket, "%s shows the cluster", usual)
 }
 
 // SocketUsers names the running containers that have mounted Docker's usual socket.
