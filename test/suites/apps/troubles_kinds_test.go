@@ -85,9 +85,17 @@ var troubles = []trouble{
 		}
 	}},
 	{"link: partition of", func(s *shop) (string, func()) {
-		node := pick(s.rng, nodes[1:])
+		node, before := pick(s.rng, nodes[1:]), s.countContainers()
 		s.must(s.lab.Partition(node))
-		return node, func() { s.must(s.lab.Heal()) }
+		return node, func() {
+			s.must(s.lab.Heal())
+			s.require("the replaced tasks have ended", func(context.Context) error { // or the next trouble might pick one
+				if now := s.countContainers(); now > before {
+					return fmt.Errorf("%d containers instead of %d", now, before)
+				}
+				return nil
+			})
+		}
 	}},
 	{"disk: full in", func(s *shop) (string, func()) {
 		var files []string
@@ -183,6 +191,13 @@ func (s *shop) anyService() string { return pick(s.rng, shopServices) }
 func (s *shop) set(service, wrong, right string) (string, func()) {
 	s.do(updateService + wrong + " " + service)
 	return service, func() { s.do(updateService + "--detach=false " + right + " " + service) }
+}
+
+func (s *shop) countContainers() (n int) {
+	for _, service := range calledServices {
+		n += len(s.containersOf(service))
+	}
+	return n
 }
 
 // processesOf returns the processes of a service. The engines know them by other numbers.
