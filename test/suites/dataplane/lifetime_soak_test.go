@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -24,7 +25,8 @@ var (
 )
 
 // With real timers and the limit of a small node, the tables refuse nobody. They hold at most twice as many connections as the kernel's
-// conntrack, which sees the same traffic at the client.
+// conntrack, which sees the same traffic at the client. When traffic falls, a table follows only with its next sweep, up to a minute
+// later. So the comparison is with conntrack's highest count in the last minute.
 func TestTableAgainstConntrack(t *testing.T) {
 	if *soakTime == 0 {
 		t.Skip("make test-long runs this test in its step connections, and so does -soak.time")
@@ -67,13 +69,15 @@ func TestTableAgainstConntrack(t *testing.T) {
 			})
 		})
 	}
-	most := 0.0
+	const interval = 10 * time.Second
+	most, lastMinute := 0.0, make([]int, time.Minute/interval)
 	for time.Since(began) < *soakTime {
-		time.Sleep(10 * time.Second)
+		time.Sleep(interval)
 		tracked, err := strconv.Atoi(strings.TrimSpace(l.sh("ip", "netns", "exec", l.client, "sysctl", "-n", "net.netfilter.nf_conntrack_count")))
 		l.check(err)
 		entry, backend := l.occupied(l.nodes[0]), l.occupied(l.nodes[1])
-		most = max(most, float64(max(entry, backend))/float64(tracked))
+		lastMinute = append(lastMinute[1:], tracked)
+		most = max(most, float64(max(entry, backend))/float64(slices.Max(lastMinute)))
 		t.Logf("%v: %d visits; conntrack %d, entry node %d, task's node %d",
 			time.Since(began).Round(time.Second), visits.Load()-skipped.Load(), tracked, entry, backend)
 	}
