@@ -9,7 +9,9 @@ if [ "${1:-}" = v2 ] && [ ! -e /sys/fs/cgroup/cgroup.controllers ]; then
 	exec unshare --mount --propagation slave sh -c 'mount -t cgroup2 none /sys/fs/cgroup && exec test/demo/check.sh'
 fi
 export MESHD_LAB=laptop$$
-PATH=$PWD/bin:$PATH
+# Engine 20.10 cannot start a privileged container if this machine withholds any capability from root, so the lab gets a later one.
+make --no-print-directory programs engine
+PATH=$PWD/bin:$PWD/build/engine:$PATH
 clone=$(mktemp -d) socket=/run/meshd/$MESHD_LAB/node1/docker.sock
 trap 'meshctl lab down; rm -rf "$clone"' EXIT
 fail() { echo "check.sh: $*" >&2; exit 1; }
