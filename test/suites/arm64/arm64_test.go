@@ -110,12 +110,13 @@ func callFromOutside(t *testing.T, client, to string) string {
 	t.Helper()
 	var response struct{ Hostname, Client string }
 	err := lab.InNetns(client, func() error {
+		began := time.Now()
 		c, err := packets.Dialer{Network: "tcp", To: to, Timeout: time.Minute}.Dial()
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		if packets.LostSYN(c) {
+		if packets.LostSYN(c, began) {
 			return errors.New("the first SYN was lost")
 		}
 		_ = c.SetDeadline(time.Now().Add(time.Minute))

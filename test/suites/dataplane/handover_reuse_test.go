@@ -6,20 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/long"
 )
-
-// vanish closes a TCP connection without a packet.
-func (l *movingLab) vanish(c carried) {
-	raw, err := c.Conn.(*net.TCPConn).SyscallConn()
-	l.check(err)
-	l.check(raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_REPAIR, 1) }))
-	l.check(err)
-	c.Close()
-}
 
 // The old holder has missed the end of a connection to a task and of one to itself, and their client uses the same ports through the new one.
 func TestDrainEndsWhenPortsAreReused(t *testing.T) {
@@ -41,12 +30,12 @@ func TestDrainEndsWhenPortsAreReused(t *testing.T) {
 			l.route(b)
 			l.open = []carried{l.connect("tcp", "", l.at(published))}
 			last := slices.IndexFunc(earlier, func(c carried) bool { return c.server == l.open[0].server })
-			l.vanish(earlier[last]) // the next connection goes to another task
+			l.vanish(earlier[last].Conn) // the next connection goes to another task
 			earlier[last] = l.connect("tcp", earlier[last].LocalAddr().String(), l.at(published))
 			l.open = append(l.open, earlier...)
 			l.do(a, "release", b)
 			l.tell(b)
-			l.vanish(own)
+			l.vanish(own.Conn)
 			eventually.Within(time.Minute).Every(200*time.Millisecond).True(t, "the old holder's socket is reset", func() bool {
 				if next, err := dial(l.client, "tcp", own.LocalAddr().String(), l.at(taskPort)); err == nil {
 					_ = next.Conn.(*net.TCPConn).SetLinger(0)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	machines "github.com/meshd/meshd/cmd/meshctl/lab" // the name lab is used by a type
 	"github.com/meshd/meshd/test/support/eventually"
@@ -97,8 +98,9 @@ func connect(ns string, d packets.Dialer) (c net.Conn, err error) {
 		c, lost = remote, remote.LostSYN
 	} else {
 		err = in(ns, func() (err error) {
+			began := time.Now()
 			c, err = d.Dial()
-			lost = packets.LostSYN(c)
+			lost = packets.LostSYN(c, began)
 			return err
 		})
 	}

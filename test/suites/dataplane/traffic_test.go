@@ -218,6 +218,15 @@ func call(ns, network, to string, size int) (*session, error) {
 	return s, nil
 }
 
+// vanish closes a TCP connection without a packet.
+func (l *lab) vanish(c net.Conn) {
+	raw, err := c.(*net.TCPConn).SyscallConn()
+	l.check(err)
+	l.check(raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_REPAIR, 1) }))
+	l.check(err)
+	c.Close()
+}
+
 // stream echoes small pieces over one session until it is stopped.
 type stream struct {
 	rounds, failed atomic.Int64

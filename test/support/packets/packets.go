@@ -15,13 +15,17 @@ import (
 // firstTimeout is a little less than the second after which Linux repeats a SYN.
 const firstTimeout = 900 * time.Millisecond
 
-// LostSYN reports whether the first SYN of a new TCP connection got no response. Call it before anything is sent.
+// LostSYN reports whether the first SYN of a new TCP connection got no response. Call it before anything is sent, with the time at
+// which dialing began.
 //
-// A busy processor also makes the client repeat its SYN. But then the response is to the first one, and its timestamp gives a round
-// trip of a second or more (RFC 7323, section 4.1).
-func LostSYN(c net.Conn) (lost bool) {
+// A client also repeats its SYN for two other reasons:
+//   - The processor is busy. Then the response is to the first SYN, and its timestamp gives a round trip of a second or more (RFC 7323,
+//     section 4.1).
+//   - The server still has an old connection with the same ports, and responds with a challenge ACK (RFC 5961, section 4.2). Then the
+//     client resets that connection, and repeats its SYN within milliseconds.
+func LostSYN(c net.Conn, began time.Time) (lost bool) {
 	tcp, ok := c.(*net.TCPConn)
-	if !ok {
+	if !ok || time.Since(began) < firstTimeout {
 		return false
 	}
 	raw, err := tcp.SyscallConn()

@@ -1,6 +1,8 @@
 package guest
 
 import (
+	"time"
+
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/packets"
 )
@@ -24,10 +26,12 @@ type Dialed struct {
 // Dial opens a connection.
 func (a *Agent) Dial(d Dial, result *Dialed) error {
 	return lab.InNetns(d.Namespace, func() error {
+		began := time.Now()
 		c, err := d.Dialer.Dial()
 		result.Failure = failureOf(err)
 		if err == nil {
-			*result = Dialed{Handle: a.add(c), Local: c.LocalAddr().String(), Remote: c.RemoteAddr().String(), LostSYN: packets.LostSYN(c)}
+			lost := packets.LostSYN(c, began)
+			*result = Dialed{Handle: a.add(c), Local: c.LocalAddr().String(), Remote: c.RemoteAddr().String(), LostSYN: lost}
 		}
 		return nil
 	})
