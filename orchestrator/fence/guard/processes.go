@@ -17,10 +17,6 @@ var containerID = regexp.MustCompile(`[0-9a-f]{64}`)
 // firstProcess matches the status of a process with PID 1 in a nested namespace.
 var firstProcess = regexp.MustCompile(`(?m)^NSpid:\t.*\t1$`)
 
-// freezer matches the cgroup of a process in the freezer of cgroup v1. Unlike that of v2, it delays even SIGKILL, so a paused container
-// would keep its locks.
-var freezer = regexp.MustCompile(`(?m)^\d+:freezer:(.+)$`)
-
 // send sends signals to containers, and returns those that have processes. SIGKILL goes to all processes of a container, and other
 // signals only to the first one, as with docker stop. complete is false if the processes could not be listed.
 func send(signals map[string]syscall.Signal) (running map[string]bool, complete bool) {
@@ -28,7 +24,7 @@ func send(signals map[string]syscall.Signal) (running map[string]bool, complete 
 		return nil, true
 	}
 	running = map[string]bool{}
-	thaw := map[string]bool{}
+	frozen := map[string]bool{}
 	entries, err := os.ReadDir("/proc")
 	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry.Name())
@@ -39,12 +35,12 @@ func send(signals map[string]syscall.Signal) (running map[string]bool, complete 
 			running[container] = true
 			signalProcess(pid, container, signals)
 			if m := freezer.FindStringSubmatch(procFile(pid, "cgroup")); m != nil && signals[container] == unix.SIGKILL && strings.Contains(m[1], container) {
-				thaw[m[1]] = true
+				frozen[m[1]] = true
 			}
 		}
 	}
-	for cgroup := range thaw { // last, so that no process continues
-		_ = os.WriteFile("/sys/fs/cgroup/freezer"+cgroup+"/freezer.state", []byte("THAWED"), 0) // fails if the container has ended
+	for cgroup := range frozen { // last, so that no process continues
+		thaw(cgroup)
 	}
 	return running, err == nil
 }
