@@ -48,6 +48,8 @@ type batch struct {
 	backlog backlog
 	// refused has the client of each query for which the backlog had no room.
 	refused []netip.Addr
+	// dropped is the number of queries for which the socket had no room, as of the last call of takeDrops.
+	dropped uint32
 }
 
 // mmsghdr is struct mmsghdr of recvmmsg(2).
@@ -137,6 +139,23 @@ func (b *batch) postpone(n int) {
 			b.refused = append(b.refused, clientOf(from))
 		}
 	}
+}
+
+// takeDrops returns the number of queries that the kernel has dropped since the last call, because the socket's buffer was full.
+func (b *batch) takeDrops() uint32 {
+	var info [unix.SK_MEMINFO_VARS]uint32
+	var errno syscall.Errno
+	size := uint32(unsafe.Sizeof(info))
+	err := b.raw.Control(func(fd uintptr) {
+		_, _, errno = unix.Syscall6(unix.SYS_GETSOCKOPT, fd, unix.SOL_SOCKET, unix.SO_MEMINFO,
+			uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
+	})
+	if err != nil || errno != 0 { // the socket is closed
+		return 0
+	}
+	before := b.dropped
+	b.dropped = info[unix.SK_MEMINFO_DROPS]
+	return b.dropped - before
 }
 
 // size returns the length of the address in bytes.

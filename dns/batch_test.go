@@ -3,11 +3,14 @@ package dns
 import (
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	mdns "github.com/miekg/dns"
 
+	"github.com/meshd/meshd/internal/overlimit"
+	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/need"
 )
 
@@ -65,6 +68,34 @@ func TestQueriesAreBuffered(t *testing.T) {
 		}
 		got += n
 	}
+}
+
+func TestQueriesBeyondTheBufferAreCounted(t *testing.T) {
+	server, err := listenUDP(t.Context(), netip.MustParseAddrPort("127.0.0.1:0"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	client, err := net.DialUDP("udp", nil, server.LocalAddr().(*net.UDPAddr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	const sent = 10_000
+	for range sent {
+		if _, err := client.Write(make([]byte, 5)); err != nil { // too short to be answered
+			t.Fatal(err)
+		}
+	}
+	var dropped atomic.Int64
+	s := New(Config{OnLimit: func(name string, _ int, client netip.Addr) {
+		if name == overlimit.DNSBacklog && !client.IsValid() {
+			dropped.Add(1)
+		}
+	}})
+	ended := make(chan error)
+	go func() { ended <- s.answerUDP(t.Context(), server) }()
+	defer func() { server.Close(); <-ended }()
+	eventually.True(t, "the dropped queries are counted", func() bool { return dropped.Load() > sent/4 })
 }
 
 // burst sends different queries and checks that each gets its answer, in any order.

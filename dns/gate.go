@@ -25,12 +25,8 @@ type Gate interface {
 	Resolved(ctx context.Context, client netip.Addr, name string, qtype uint16, addrs []netip.Addr, aliases []string, ttl time.Duration) error
 }
 
-const (
-	// maxChain limits the CNAME records that are followed in one answer.
-	maxChain = 16
-	// gateLogPeriod is the least time between two warnings about errors of the gate.
-	gateLogPeriod = time.Minute
-)
+// gateLogPeriod is the least time between two warnings about errors of the gate.
+const gateLogPeriod = time.Minute
 
 // askThroughGate is ask for the names that the gate allows.
 func (f *forwarder) askThroughGate(ctx context.Context, r request, c *client) (_ *mdns.Msg, stale bool, _ error) {
@@ -97,16 +93,16 @@ type chain struct {
 // follow returns what a name leads to in an answer. Records of other names do not count.
 func follow(m *mdns.Msg, name string) chain {
 	var c chain
-	for range maxChain {
-		i := slices.IndexFunc(m.Answer, func(rr mdns.RR) bool {
-			_, ok := rr.(*mdns.CNAME)
-			return ok && gateName(rr.Header().Name) == name
-		})
-		if i < 0 {
-			break
+	next := map[string]*mdns.CNAME{}
+	for _, rr := range slices.Backward(m.Answer) { // the first record of a name counts
+		if alias, ok := rr.(*mdns.CNAME); ok {
+			next[gateName(alias.Hdr.Name)] = alias
 		}
-		name = gateName(m.Answer[i].(*mdns.CNAME).Target)
-		c.addAlias(m.Answer[i], name)
+	}
+	for alias := next[name]; alias != nil; alias = next[name] {
+		delete(next, name) // so a loop ends
+		name = gateName(alias.Target)
+		c.addAlias(alias, name)
 	}
 	targets := map[string]bool{}
 	for _, rr := range m.Answer {

@@ -135,6 +135,13 @@ func TestFollow(t *testing.T) {
 			t.Errorf("%s: %s, want %s", c.answer, got, c.want)
 		}
 	}
+	long := "n100. A 192.0.2.1"
+	for i := range 100 {
+		long += fmt.Sprintf(",n%d. CNAME n%d.", i, i+1)
+	}
+	if found := follow(&mdns.Msg{Answer: parse(long)}, "n0"); len(found.addrs) != 1 || len(found.aliases) != 100 {
+		t.Errorf("a chain of 100 aliases leads to %v through %d of them", found.addrs, len(found.aliases))
+	}
 }
 
 // A gate must see the same labels as an upstream, and no control characters.

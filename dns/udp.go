@@ -43,11 +43,7 @@ func (s *Server) answerUDP(ctx context.Context, conn *net.UDPConn) error {
 			}
 			return err
 		}
-		for _, client := range queries.refused {
-			s.counters.shed.Add(1)
-			s.cfg.OnLimit(overlimit.DNSBacklog, maxBacklog/2, client)
-		}
-		queries.refused = queries.refused[:0]
+		s.countUnread(queries)
 		began, tables := time.Now(), s.tables.Load()
 		if repeats == nil && s.offload.Load() != nil {
 			repeats = newRecent(began)
@@ -77,6 +73,22 @@ func (s *Server) answerUDP(ctx context.Context, conn *net.UDPConn) error {
 		if err := queries.flush(); err != nil && !errors.Is(err, net.ErrClosed) {
 			s.cfg.Logger.Debug("cannot send an answer", "error", err)
 		}
+	}
+}
+
+// countUnread counts the queries for which the backlog or the socket had no room.
+func (s *Server) countUnread(queries *batch) {
+	for _, client := range queries.refused {
+		s.counters.shed.Add(1)
+		s.cfg.OnLimit(overlimit.DNSBacklog, maxBacklog/2, client)
+	}
+	queries.refused = queries.refused[:0]
+	if queries.backlog.empty() { // a full buffer leaves a backlog, so a quiet resolver saves the system call
+		return
+	}
+	for range queries.takeDrops() {
+		s.counters.shed.Add(1)
+		s.cfg.OnLimit(overlimit.DNSBacklog, 0, netip.Addr{})
 	}
 }
 
