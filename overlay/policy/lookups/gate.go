@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -105,13 +106,17 @@ func (t *Table) Resolved(ctx context.Context, client netip.Addr, name string, qt
 		t.mu.Unlock()
 		return nil
 	}
-	a := answer{question{name, qtype}, k.factsOf(name, addrs, aliases), time.Now().Add(min(ttl, maxTTL) + grace)}
+	facts, omitted := k.factsOf(name, addrs, aliases)
+	a := answer{question{name, qtype}, facts, time.Now().Add(min(ttl, maxTTL) + grace)}
 	w := k.Workload
 	audit := w != nil && w.Policy.Audit
 	audited := audit && report != nil && len(k.origins(name)) == 0
 	essential := !audit && k.closed() && k.covers(name)
 	missing, room := t.add(k, a)
 	t.mu.Unlock()
+	if essential && omitted > 0 {
+		t.cfg.Limits.AddN(overlimit.Event{Limit: overlimit.PolicyAddresses, Value: maxEntries / 2, Client: client}, uint64(omitted))
+	}
 	if audited {
 		report(w, reported(name), false)
 	}

@@ -308,3 +308,17 @@ func TestLossOfNeededAddressesIsCounted(t *testing.T) {
 		}
 	}
 }
+
+func TestAddressesBeyondTheLimitOfOneAnswerAreCounted(t *testing.T) {
+	n := newNode(t)
+	n.cfg.Limits = new(overlimit.Counter)
+	n.allow("*.a.test:443")
+	var addrs []string
+	for i := range maxEntries/2 + 3 {
+		addrs = append(addrs, fmt.Sprintf("2001:db8::%x", i+1))
+	}
+	n.must(n.resolve("host.a.test", addrs...))
+	if got := n.cfg.Limits.Read(); len(got) != 1 || got[0].Total != 3 {
+		t.Errorf("got %+v, want three addresses", got)
+	}
+}

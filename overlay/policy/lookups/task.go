@@ -128,9 +128,8 @@ func (k *task) origins(alias string) []string {
 	return append(ruled, others...)[:min(len(ruled)+len(others), maxOrigins)]
 }
 
-// factsOf returns the facts of an answer, at most as many as half of the table holds.
-func (k *task) factsOf(asked string, addrs []netip.Addr, aliases []string) []fact {
-	var facts []fact
+// factsOf returns the facts of an answer, at most as many as half of the table holds, and the number of those that it has left out.
+func (k *task) factsOf(asked string, addrs []netip.Addr, aliases []string) (facts []fact, omitted int) {
 	for _, name := range append(k.origins(asked), asked) {
 		for _, addr := range addrs {
 			facts = append(facts, fact{Name: name, Addr: addr})
@@ -142,7 +141,8 @@ func (k *task) factsOf(asked string, addrs []netip.Addr, aliases []string) []fac
 	if len(facts) > maxEntries/2 && k.hasNameRules() {
 		facts = slices.DeleteFunc(facts, func(f fact) bool { return !k.hasRuleFor(f.Name) })
 	}
-	return facts[:min(len(facts), maxEntries/2)]
+	kept := min(len(facts), maxEntries/2)
+	return facts[:kept], len(facts) - kept
 }
 
 // record makes an answer the latest to its question. It reports whether there is room for it.
