@@ -1,7 +1,6 @@
 package http1
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -72,6 +71,7 @@ func (c *conn) run(encryption *tls.Config) net.Conn {
 	c.ctx = context.WithValue(context.WithValue(context.Background(), http.ServerContextKey, c.server.std), http.LocalAddrContextKey, c.LocalAddr())
 	if encryption != nil {
 		if err := c.handshake(encryption); err != nil {
+			c.server.Unreadable(c.client, err)
 			return nil
 		}
 		if p := c.tls.NegotiatedProtocol; p != "" && p != "http/1.1" {
@@ -80,9 +80,13 @@ func (c *conn) run(encryption *tls.Config) net.Conn {
 	}
 	c.peer.socket = socketOf(c.raw)
 	c.in.open(c.Conn)
-	for first, wait := true, c.server.std.ReadHeaderTimeout; c.in.await(wait) == nil; first, wait = false, c.server.std.IdleTimeout {
+	if err := c.in.await(c.server.std.ReadHeaderTimeout); err != nil {
+		c.server.Unreadable(c.client, err)
+		return nil
+	}
+	for first := true; first || c.in.await(c.server.std.IdleTimeout) == nil; first = false {
 		c.idleFrom.Store(busy)
-		r, head, err := c.in.request(c.server.std.ReadHeaderTimeout, cmp.Or(c.server.std.MaxHeaderBytes, http.DefaultMaxHeaderBytes))
+		r, head, err := c.in.request(c.server.std.ReadHeaderTimeout, c.server.MaxHead)
 		if err != nil {
 			return c.refuse(head, first, err)
 		}
@@ -101,9 +105,7 @@ func (c *conn) refuse(head Head, first bool, err error) net.Conn {
 		c.SetDeadline(time.Time{})
 		return &replayed{coalesce.Plain(c.Conn), append([]byte(head), c.in.rest()...)}
 	}
-	if c.server.Unreadable != nil {
-		c.server.Unreadable(c.client, err)
-	}
+	c.server.Unreadable(c.client, err)
 	if status := refusal(0); errors.As(err, &status) {
 		fmt.Fprintf(c, "HTTP/1.1 %s\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n%[1]s", status)
 		c.linger()

@@ -11,6 +11,7 @@
 package http1
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -25,9 +26,11 @@ import (
 
 // Server serves connections with the settings of an http.Server.
 type Server struct {
-	// Unreadable is called with the client's address when the head of a request is invalid or incomplete. It is optional, and must be
-	// set before Serve.
+	// Unreadable is called with the client's address when the TLS handshake fails, the first request does not come, or the head of a
+	// request is invalid or incomplete. It may be replaced before Serve.
 	Unreadable func(client string, err error)
+	// MaxHead limits the head of a request of HTTP/1, in bytes. New sets it to the limit of HTTP/2, and it may be changed before Serve.
+	MaxHead int
 
 	std        *http.Server
 	rest       *connqueue.Queue // connections for std
@@ -45,6 +48,7 @@ type Server struct {
 func New(std *http.Server) *Server {
 	s := &Server{std: std, rest: connqueue.New(), report: std.ConnState, encryption: std.TLSConfig.Clone(), conns: map[*conn]struct{}{}}
 	s.idle = map[net.Conn]time.Time{}
+	s.Unreadable, s.MaxHead = func(string, error) {}, cmp.Or(std.MaxHeaderBytes, http.DefaultMaxHeaderBytes)
 	if s.report == nil {
 		s.report = func(net.Conn, http.ConnState) {}
 	}

@@ -119,8 +119,8 @@ func (p *Proxy) listenIn(key callerKey, want *web.Caller, ports portStates) (err
 		c.Caller, err = inside.Open(key.Namespace, inside.Config{
 			ErrorLog: log.New(panics{p.cfg.Logger}, "", 0),
 			Handler:  func(to netip.AddrPort) http.Handler { return newCall(p, c, last, to) },
-			OverLimit: func(limit int) {
-				p.limits.Add(overlimit.Event{Limit: overlimit.HTTPCalls, Value: limit, Service: last.Name})
+			OverLimit: func(name string, limit int) {
+				p.limits.Add(overlimit.Event{Limit: name, Value: limit, Service: last.Name})
 			},
 			Foreign: func(to netip.AddrPort, what string) string {
 				return p.view.Load().callees[to].mismatch(last.Name + " " + what)

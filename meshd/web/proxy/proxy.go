@@ -120,9 +120,10 @@ func newProxy(cfg Config) (*Proxy, error) {
 	secure.TLSConfig = encryption.Clone()     // the server changes it when it sets up HTTP/2, in another goroutine
 	p.plain, p.secure = http1.New(plain), http1.New(secure)
 	p.plain.Unreadable, p.secure.Unreadable = p.countUnreadable, p.countUnreadable
+	p.plain.MaxHead, p.secure.MaxHead = maxHeader, maxHeader
 	p.quic = h3.New(func() *http3.Server {
 		return &http3.Server{
-			Handler: p, TLSConfig: http3.ConfigureTLSConfig(encryption.Clone()), MaxHeaderBytes: maxHeader, IdleTimeout: idleTime,
+			Handler: p, TLSConfig: http3.ConfigureTLSConfig(encryption.Clone()), MaxHeaderBytes: maxDecoded, IdleTimeout: idleTime,
 			QUICConfig:  &quic.Config{MaxIncomingStreams: maxStreams, HandshakeIdleTimeout: headerTime, MaxIdleTimeout: idleTime, KeepAlivePeriod: pingTime},
 			Logger:      slog.New(slog.DiscardHandler),
 			ConnContext: p.clients.Accept,
@@ -133,8 +134,8 @@ func newProxy(cfg Config) (*Proxy, error) {
 
 func (p *Proxy) server() *http.Server {
 	s := &http.Server{
-		Handler: p, ReadHeaderTimeout: headerTime, WriteTimeout: stall.StreamTime, IdleTimeout: idleTime, MaxHeaderBytes: maxHeader, ConnState: p.clients.Track,
-		ErrorLog: log.New(panics{p.cfg.Logger}, "", 0), Protocols: new(http.Protocols),
+		Handler: p, ReadHeaderTimeout: headerTime, WriteTimeout: stall.StreamTime, IdleTimeout: idleTime, MaxHeaderBytes: maxDecoded,
+		ConnState: p.clients.Track, ErrorLog: log.New(panics{p.cfg.Logger}, "", 0), Protocols: new(http.Protocols),
 		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReadFrameSize: maxFrame, WriteByteTimeout: stall.Time},
 	}
 	s.Protocols.SetHTTP1(true)

@@ -36,6 +36,9 @@ const (
 	pingTime = 15 * time.Second
 	// maxHeader is the maximum size of a request's headers. A single cookie may be 4 KiB.
 	maxHeader = 64 << 10
+	// maxDecoded is the size of headers from which the servers of HTTP/2 and HTTP/3 refuse a request by themselves. They tell their
+	// clients that limit, but have no way to count it. So it is higher than maxHeader, which the handler enforces and counts.
+	maxDecoded = 2 * maxHeader
 	// maxStreams limits concurrent requests on one HTTP/2 or HTTP/3 connection.
 	maxStreams = 250
 	// maxFrame is the maximum size of an HTTP/2 frame. The server allocates a whole frame even if the client sends only part of it.
@@ -76,6 +79,8 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // routable reports whether a request is valid and meant for a service. If not, it writes the response.
 func (x *exchange) routable() bool {
 	switch r := x.request; {
+	case r.ProtoMajor > 1 && headerSize(r) > maxHeader:
+		x.refuseHeaders()
 	case r.Method == http.MethodOptions && r.RequestURI == "*": // addressed to the server itself
 		x.WriteHeader(http.StatusOK)
 	case r.Method == http.MethodConnect || r.Method == http.MethodTrace || !strings.HasPrefix(r.URL.Path, "/"):

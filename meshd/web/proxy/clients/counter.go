@@ -97,7 +97,12 @@ func (c *Counter) TrackQUIC(ctx context.Context, from *quic.ClientInfo) (context
 		return nil, errConnections
 	}
 	c.handshakes.Add(1)
-	complete := sync.OnceFunc(func() { c.handshakes.Add(-1) })
+	complete := sync.OnceFunc(func() {
+		c.handshakes.Add(-1)
+		if cause, ok := errors.AsType[net.Error](context.Cause(ctx)); ok && cause.Timeout() {
+			c.limits.Add(overlimit.Event{Limit: overlimit.HTTPHeaderTime, Client: client})
+		}
+	})
 	context.AfterFunc(ctx, func() {
 		complete()
 		c.Disconnect(client)

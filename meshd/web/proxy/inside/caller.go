@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/internal/connqueue"
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/http1"
 )
@@ -26,6 +27,8 @@ import (
 const (
 	// MaxCalls limits the connections of a caller, and its requests in flight.
 	MaxCalls = 10000
+	// maxHeader limits the headers of a call, in bytes. Few servers accept more.
+	maxHeader = 1 << 20
 	// never is the timeout of callers. Closing an idle connection could cross a request, and the kernel closes those of a dead caller.
 	never = 100 * 365 * 24 * time.Hour
 	// A stream that its task does not read must leave room for the other streams of the connection.
@@ -41,8 +44,8 @@ type Config struct {
 	Foreign func(to netip.AddrPort, what string) string
 	// Task returns the address of any task behind a destination, or zero if there is none.
 	Task func(to netip.AddrPort) netip.AddrPort
-	// OverLimit is called for a connection that is closed because the caller has too many. It is optional.
-	OverLimit func(limit int)
+	// OverLimit is called when a limit takes effect, with its name in package overlimit. It is optional.
+	OverLimit func(name string, limit int)
 	ErrorLog  *log.Logger
 }
 
@@ -132,9 +135,7 @@ func (c *Caller) accept(l *net.TCPListener) {
 		case err != nil: // too many files are open, for example
 			<-time.After(acceptPause)
 		case c.open.Add(1) > c.limit:
-			if c.cfg.OverLimit != nil {
-				c.cfg.OverLimit(int(c.limit))
-			}
+			c.overLimit(overlimit.HTTPCalls, int(c.limit))
 			c.drop(conn)
 		default:
 			go c.serve(conn)
@@ -165,12 +166,23 @@ func (c *Caller) serve(conn *net.TCPConn) {
 	c.drop(conn)
 }
 
+func (c *Caller) overLimit(name string, limit int) {
+	if c.cfg.OverLimit != nil {
+		c.cfg.OverLimit(name, limit)
+	}
+}
+
 func (c *Caller) port(to netip.AddrPort) *port {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := c.ports[to]
 	if p == nil {
 		p = &port{queue: connqueue.New(), server: http1.New(c.server(to))}
+		p.server.Unreadable = func(_ string, err error) {
+			if errors.Is(err, http1.ErrLongHead) {
+				c.overLimit(overlimit.HTTPHeaderSize, maxHeader)
+			}
+		}
 		c.ports[to] = p
 		go p.server.Serve(p.queue)
 	}
@@ -181,7 +193,7 @@ func (c *Caller) port(to netip.AddrPort) *port {
 func (c *Caller) server(to netip.AddrPort) *http.Server {
 	s := &http.Server{
 		Handler: c.cfg.Handler(to), ErrorLog: c.cfg.ErrorLog, ReadHeaderTimeout: never, IdleTimeout: never, DisableGeneralOptionsHandler: true,
-		Protocols: new(http.Protocols),
+		Protocols: new(http.Protocols), MaxHeaderBytes: maxHeader,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: MaxCalls, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connectionWindow,
 		},
