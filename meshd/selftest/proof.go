@@ -69,7 +69,7 @@ func (e *Examiner) isProven(n *node.Node) bool {
 func Prove(ctx context.Context, e *Examiner, n *node.Node) {
 	pause := tick.Backoff{Min: firstPause, Max: longestPause}
 	for !e.isProven(n) && n.Agent.Manager(ctx) != "" {
-		t := (<-e.startTrial(ctx, n)).Val.(doctor.Trial) // its container is gone before the node leaves
+		t := (<-e.startTrial(ctx, n, slowStartTime)).Val.(doctor.Trial) // its container is gone before the node leaves
 		if ctx.Err() != nil || e.isProven(n) {
 			return
 		}

@@ -37,6 +37,8 @@ const (
 	// startTime limits the start of a trial's container, and testTime all of its tests. They are separate because tests that fail
 	// need their whole timeout, also after a slow start.
 	startTime, testTime = 10 * time.Second, 10 * time.Second
+	// slowStartTime replaces startTime when nobody has asked for the trial. Otherwise a slow machine would never be tested.
+	slowStartTime = time.Minute
 	// tryTime is the timeout of each test.
 	tryTime = portcheck.Timeout + time.Second
 	// firstTrialPort and trialPorts are the start and size of the range from which a trial picks its published port. The range is
@@ -58,9 +60,9 @@ func (e *Examiner) TryContainer(ctx context.Context) ([]doctor.Finding, error) {
 }
 
 // startTrial starts a trial that ends with ctx at the latest, or joins the one that is running. Each counts for the node's proof.
-func (e *Examiner) startTrial(ctx context.Context, n *node.Node) <-chan singleflight.Result {
+func (e *Examiner) startTrial(ctx context.Context, n *node.Node, startLimit time.Duration) <-chan singleflight.Result {
 	return e.trials.DoChan("", func() (any, error) {
-		t, err := e.trial(ctx, n)
+		t, err := e.trial(ctx, n, startLimit)
 		if err != nil {
 			t = doctor.Trial{Error: err.Error(), Engineless: t.Engineless, Refused: t.Refused}
 		}
@@ -74,7 +76,7 @@ func (e *Examiner) startTrial(ctx context.Context, n *node.Node) <-chan singlefl
 // sharedTrial returns the result of a trial. That trial goes on when ctx ends, since other requests may wait for it.
 func (e *Examiner) sharedTrial(ctx context.Context, n *node.Node) (doctor.Trial, error) {
 	select {
-	case r := <-e.startTrial(e.ctx, n):
+	case r := <-e.startTrial(e.ctx, n, startTime):
 		return r.Val.(doctor.Trial), nil
 	case <-ctx.Done():
 		return doctor.Trial{}, ctx.Err()
@@ -82,8 +84,8 @@ func (e *Examiner) sharedTrial(ctx context.Context, n *node.Node) (doctor.Trial,
 }
 
 // trial starts a container, runs the tests and removes the container.
-func (e *Examiner) trial(life context.Context, n *node.Node) (t doctor.Trial, err error) {
-	ctx, cancel := context.WithTimeout(life, startTime)
+func (e *Examiner) trial(life context.Context, n *node.Node, startLimit time.Duration) (t doctor.Trial, err error) {
+	ctx, cancel := context.WithTimeout(life, startLimit)
 	defer cancel()
 	if err := e.cfg.Runner.Helpers.RemoveStale(ctx, helper.DoctorPrefix); err != nil { // left over if the daemon was killed
 		t.Engineless = errdefs.IsUnavailable(err)
