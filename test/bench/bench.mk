@@ -2,7 +2,7 @@
 
 .PHONY: bench bench-net bench-vpn bench-responses bench-socket bench-encryption bench-failover bench-steady bench-swarm bench-deploy bench-volumes bench-http bench-dns bench-scale bench-compose
 
-# bench, bench-net and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
+# bench, bench-net, bench-socket and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
 BASE ?= $(shell cat test/last-release)
 ROUNDS ?= 8
 COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test/tools/build-revision.sh '$(BASE)'),$(error cannot build $(BASE)))")
@@ -25,8 +25,9 @@ bench-connections: setup build engine ## a million connections against DNAT, and
 bench-responses: setup build ## the cost of counting responses of HTTP
 	go run ./test/bench -rounds 400 responses
 
-bench-socket: setup build ## the engine's commands through meshd
-	go run ./test/bench -rounds 60 socket
+bench-socket: ROUNDS = 100
+bench-socket: setup build ## the engine's commands through meshd, against the last release
+	go run ./test/bench $(COMPARE) socket
 
 bench-encryption: setup build ## an encrypted network against plain WireGuard
 	go run ./test/bench -rounds 5 encryption

@@ -15,7 +15,7 @@ func goals() map[string]float64 {
 		"name of a service": 8, deployed: 0.4,
 		"copy of": 0.9, "backup after": 1, addressPause: 0.5,
 		wakeRow: 1.3, "awake,": 1, promotionRow: 0.3, pgbenchRow: 0.97, tunnelRow: 0.9,
-		rateRow: 0.95, "idle meshd,": 2,
+		rateRow: 0.95, "idle meshd,": 2, socketRow: 1.1,
 	}
 }
 

@@ -17,8 +17,16 @@ import (
 // socketCommands are the arguments of docker that benchSocket measures. They run in a directory with a Dockerfile and a file of 16 MiB.
 var socketCommands = []string{"ps", "exec app sample exit 0", "logs app", "cp data app:/data", "build --quiet --no-cache ."}
 
-// benchSocket compares the engine's commands through meshd at /var/run/docker.sock to the same at the engine's own socket.
-func benchSocket(ctx context.Context, l *lab.Lab, rounds int) error {
+const (
+	// clientSocket is where clients find meshd on a node.
+	clientSocket = "/var/run/docker.sock"
+	// socketRow begins the name of each row.
+	socketRow = "docker "
+)
+
+// benchSocket compares the engine's commands through meshd to the same at the engine's own socket. With a base, the builds take turns,
+// and it fails if this one has worse ratios.
+func benchSocket(ctx context.Context, l *lab.Lab, o netOptions) error {
 	dir, err := os.MkdirTemp("", "meshd-bench")
 	if err != nil {
 		return err
@@ -29,44 +37,86 @@ func benchSocket(ctx context.Context, l *lab.Lab, rounds int) error {
 			return err
 		}
 	}
-	nodes, err := l.Ls(ctx)
+	clients := []*socketClient{{build: ourName, lab: l, dir: dir}}
+	if o.base != nil {
+		clients = append(clients, &socketClient{build: baseName, lab: o.base, dir: dir})
+	}
+	for _, c := range clients {
+		if err := c.prepare(ctx); err != nil {
+			return err
+		}
+	}
+	times, builds := newTable("at the engine, ms", "through meshd, ms"), newTable(baseName, ourName)
+	for _, command := range socketCommands {
+		row := socketRow + strings.Fields(command)[0]
+		for range o.rounds {
+			for _, c := range clients {
+				direct, through, err := c.compare(ctx, command)
+				if err != nil {
+					return err
+				}
+				builds.add(row, c.build, through/direct)
+				if c.build == ourName {
+					times.add(row, times.columns[0], direct)
+					times.add(row, times.columns[1], through)
+				}
+			}
+			slices.Reverse(clients)
+		}
+	}
+	times.print(os.Stdout)
+	return builds.compareBuilds(os.Stdout)
+}
+
+// socketClient runs the docker command on the node of a lab.
+type socketClient struct {
+	build, dir string
+	lab        *lab.Lab
+	node       string
+	// sockets has that of the engine and that of meshd, in the order of the next round.
+	sockets []string
+	engine  string
+}
+
+// prepare gives the node eleven containers.
+func (c *socketClient) prepare(ctx context.Context) error {
+	nodes, err := c.lab.Ls(ctx)
 	if err != nil {
 		return err
 	}
-	const usual = "/var/run/docker.sock"
-	docker := func(socket, command string) (milliseconds float64, err error) {
-		cmd := exec.CommandContext(ctx, "env", append([]string{"-C", dir, "docker", "--host", "unix://" + socket}, strings.Fields(command)...)...)
-		var complaint bytes.Buffer
-		cmd.Stderr = &complaint
-		began := time.Now()
-		if err := l.Exec(nodes[0].Name, cmd); err != nil {
-			return 0, fmt.Errorf("docker %s: %w: %s", command, err, &complaint)
-		}
-		return time.Since(began).Seconds() * 1000, nil
-	}
+	c.node, c.engine, c.sockets = nodes[0].Name, nodes[0].Engine, []string{nodes[0].Engine, clientSocket}
 	for _, command := range []string{
 		"network create --driver overlay --attachable net", "run --detach --name app --network net meshd/sample",
 		"service create --quiet --no-resolve-image --name web --network net --replicas 10 meshd/sample",
 	} {
-		if _, err := docker(usual, command); err != nil {
+		if _, err := c.docker(ctx, clientSocket, command); err != nil {
 			return err
 		}
 	}
-	fmt.Println("| docker | at the engine, ms | through meshd, ms | ratio (goal: 1.1) |\n|---|---|---|---|")
-	for _, command := range socketCommands {
-		times, sockets := map[string][]float64{}, []string{nodes[0].Engine, usual}
-		for range rounds {
-			slices.Reverse(sockets)
-			for _, socket := range sockets {
-				took, err := docker(socket, command)
-				if err != nil {
-					return err
-				}
-				times[socket] = append(times[socket], took)
-			}
-		}
-		direct := times[nodes[0].Engine]
-		fmt.Printf("| %s | %s | %s | %s |\n", strings.Fields(command)[0], cell(direct), cell(times[usual]), ratioOf(times[usual], direct))
-	}
 	return nil
+}
+
+// compare returns the milliseconds that a command takes at the engine and through meshd.
+func (c *socketClient) compare(ctx context.Context, command string) (direct, through float64, err error) {
+	took := map[string]float64{}
+	for _, socket := range c.sockets {
+		took[socket], err = c.docker(ctx, socket, command)
+		if err != nil {
+			return 0, 0, err
+		}
+	}
+	slices.Reverse(c.sockets)
+	return took[c.engine], took[clientSocket], nil
+}
+
+func (c *socketClient) docker(ctx context.Context, socket, command string) (milliseconds float64, err error) {
+	args := append([]string{"-C", c.dir, "docker", "--host", "unix://" + socket}, strings.Fields(command)...)
+	cmd := exec.CommandContext(ctx, "env", args...)
+	var complaint bytes.Buffer
+	cmd.Stderr = &complaint
+	began := time.Now()
+	if err := c.lab.Exec(c.node, cmd); err != nil {
+		return 0, fmt.Errorf("docker %s: %w: %s", command, err, &complaint)
+	}
+	return time.Since(began).Seconds() * 1000, nil
 }
