@@ -23,7 +23,8 @@ func (d *Dataplane) UserChains(path Datapath) (chains report.UserChains, err err
 	}
 	err = firewall.UserRules(func(called bool, rules string) {
 		chain := common
-		chain.Rules, chain.Called, chain.Local = userchain.RulesIn(rules), called || chain.Forwarded, localPrefixes()
+		chain.Rules, chain.NamedBridges = userchain.RulesIn(rules), userchain.NamedBridgesIn(rules)
+		chain.Called, chain.Local = called || chain.Forwarded, localPrefixes(chain.NamedBridges)
 		chains = append(chains, chain)
 	})
 	slices.SortFunc(chains, func(a, b userchain.Chain) int { return slices.Compare(a.Rules, b.Rules) })
@@ -31,14 +32,14 @@ func (d *Dataplane) UserChains(path Datapath) (chains report.UserChains, err err
 }
 
 // localPrefixes returns userchain.Chain.Local.
-func localPrefixes() (all []netip.Prefix) {
+func localPrefixes(namedBridges []string) (all []netip.Prefix) {
 	addrs, _ := overlay.LocalAddrs() // after an error, fewer rules count as differing
 	for _, a := range addrs {
 		all = append(all, netip.PrefixFrom(a, a.BitLen()))
 	}
 	routes, _ := overlay.HostRoutes()
 	for _, r := range routes {
-		if userchain.IsBridge(r.Device) {
+		if userchain.IsBridge(r.Device) || slices.Contains(namedBridges, r.Device) {
 			all = append(all, r.Prefix)
 		}
 	}

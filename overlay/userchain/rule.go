@@ -153,11 +153,6 @@ func hasFlags(values []string, flags string) bool {
 	})
 }
 
-// IsBridge reports whether a device's name is one that the engine gives its bridges.
-func IsBridge(device string) bool {
-	return strings.HasPrefix(device, "docker") || strings.HasPrefix(device, "br-") || device == "br+"
-}
-
 // covers reports whether one of some subnets contains all of another.
 func covers(subnets []netip.Prefix, p netip.Prefix) bool {
 	return slices.ContainsFunc(subnets, func(s netip.Prefix) bool { return s.Contains(p.Addr()) && p.Bits() >= s.Bits() })

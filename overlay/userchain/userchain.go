@@ -32,6 +32,8 @@ type Chain struct {
 	Forwarded bool `json:",omitempty"`
 	// Local has the node's addresses, and the subnets of the engine's bridges.
 	Local []netip.Prefix
+	// NamedBridges are the engine's bridges whose names the user has chosen.
+	NamedBridges []string `json:",omitempty"`
 	// Tasks has the subnets from which tasks call other machines, and Restricted the ranges that they cannot reach.
 	Tasks, Restricted []netip.Prefix `json:",omitempty"`
 }
@@ -120,6 +122,7 @@ func isTaskDevice(name string) bool { return strings.HasPrefix(name, "mv") }
 
 func (c Chain) newJudge() *judge {
 	j := &judge{Chain: c, chains: parse(c.Rules), node: []netip.Prefix{}}
+	j.chains.renameBridges(c.NamedBridges)
 	j.rules, j.input = j.chains.reachable(name), j.chains.reachable(input)
 	j.ipv6 = slices.ContainsFunc(j.rules, func(r rule) bool { return r.prefix("-s").Addr().Is6() || r.prefix("-d").Addr().Is6() })
 	for _, p := range c.Local {

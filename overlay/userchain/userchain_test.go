@@ -85,7 +85,7 @@ func finds(t *testing.T, name, rules string, judge func(Chain) []string) {
 		}
 	}
 	got := judge(Chain{
-		Rules: RulesIn(strings.ReplaceAll(rules, "*", "")),
+		Rules: RulesIn(strings.ReplaceAll(rules, "*", "")), NamedBridges: NamedBridgesIn(rules),
 		Local: []netip.Prefix{netip.MustParsePrefix("192.168.1.2/32"), netip.MustParsePrefix("10.5.0.0/16")},
 		Tasks: []netip.Prefix{netip.MustParsePrefix("10.255.0.0/16")}, Restricted: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")},
 	})
@@ -110,6 +110,12 @@ func TestDifferingForTasks(t *testing.T) {
 			*-A DOCKER-USER -d 169.254.169.253/32 -i br-+ -j REJECT
 			*-A DOCKER-USER -s 172.17.0.0/16 -d 169.254.169.252/32 -j DROP
 			-A DOCKER-USER -d 169.254.169.251/32 -j DROP`,
+		"bridges with names of their own": `*-A DOCKER-USER -d 169.254.169.254/32 -i shop0 -j DROP
+			*-A DOCKER-USER -d 169.254.169.254/32 -i blog0 -j DROP
+			-A DOCKER-USER -d 169.254.169.254/32 -i wg0 -j DROP
+			-A FORWARD -o shop0 -j DOCKER
+			-A DOCKER-BRIDGE -o blog0 -j DOCKER
+			-A FORWARD -o wg0 -j ACCEPT`,
 		"a restricted range": `-A DOCKER-USER -d 192.0.2.8/29 -i br-+ -j DROP
 			*-A DOCKER-USER -d 192.0.0.0/16 -i br-+ -j DROP`,
 		"a twin for tasks": `-A DOCKER-USER -i br-+ -p tcp -m tcp --dport 25 -j DROP
