@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"strings"
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/bridge"
@@ -38,7 +39,7 @@ func Choose(mode Driver, others ...func() error) (d Driver, why string, err erro
 		if err := CanForward(); err != nil {
 			return "", "", fmt.Errorf("this kernel supports neither data path: %w", errors.Join(lacks, err))
 		}
-		return DriverBridge, fmt.Sprintf("the kernel refuses eBPF: %v", lacks), nil
+		return DriverBridge, "the kernel refuses eBPF: " + strings.ReplaceAll(lacks.Error(), "\n", "; "), nil
 	}
 	return "", "", fmt.Errorf("--datapath=%s: want %s, %s or %s", mode, DriverAuto, DriverEBPF, DriverBridge)
 }
