@@ -23,6 +23,9 @@ var rulesFlag = flag.Int("network.rules", long.Size(40, 1500), "the number of ge
 // The plain container and the task have the same ports inside, and these published ones.
 const plainPort, taskPort = 6000, 6100
 
+// inPayload is a part of each request and response. A shorter text would also match headers by chance.
+const inPayload = "12345"
+
 // ruleMatches returns the common matches of iptables. A rule has at most one of each group.
 func ruleMatches() [][]string {
 	return [][]string{
@@ -35,8 +38,8 @@ func ruleMatches() [][]string {
 			"-p tcp --sport 5000", "-p udp -m multiport --ports 5000,5001", "-p tcp --syn", "-p tcp ! --syn", "-p tcp --tcp-flags PSH PSH"},
 		{"-m conntrack --ctstate NEW", "-m conntrack --ctstate ESTABLISHED,RELATED", "-m conntrack ! --ctstate NEW",
 			"-m conntrack --ctstate DNAT", "-m conntrack --ctorigdstport 6000:6199", "-m conntrack --ctdir REPLY", "-m state --state INVALID"},
-		{"-m length --length 500:1500", "-m length --length 0:100", "-m string --algo bm --string :", "-m ttl --ttl-lt 64", "-m mark --mark 0",
-			"-m connbytes --connbytes 2: --connbytes-dir both --connbytes-mode packets", "-m comment --comment -j"},
+		{"-m length --length 500:1500", "-m length --length 0:100", "-m string --algo bm --string " + inPayload, "-m ttl --ttl-lt 64",
+			"-m mark --mark 0", "-m connbytes --connbytes 2: --connbytes-dir both --connbytes-mode packets", "-m comment --comment -j"},
 	}
 }
 
