@@ -1,12 +1,15 @@
 # The lab in one privileged container. It shows the demo, and with a clone mounted it runs make test; see docs/lab.md.
 FROM golang:1.26.8-trixie AS tools
+# By this label, make demo-down finds the images of earlier builds and stages.
+LABEL meshd-lab=""
 COPY test/tools/setup.sh /tmp/
 # The lists of packages stay, since the tests download more. The clone belongs to a user of the host.
 RUN /tmp/setup.sh lab internet container && rm /tmp/setup.sh && apt-get clean && git config --system safe.directory '*'
 
 FROM tools AS build
 COPY . /src
-RUN cd /src && test/demo/prepare.sh
+# The caches would add gigabytes to this stage.
+RUN cd /src && test/demo/prepare.sh && go clean -cache -modcache && rm -rf ~/.cache/meshd
 
 FROM tools
 WORKDIR /opt/meshd

@@ -39,6 +39,8 @@ as_user make demo | tee "$clone/said"
 
 . test/demo/machine.sh
 as_user curl -fsS "http://localhost:$app_port/" | grep 'Nice place' || fail "the link of the application does not work"
+as_user curl -fsSL -H 'Accept: text/html' -d 'message=%3Cb%3E' "http://localhost:$app_port/" | grep '<p>&lt;b&gt;</p>' ||
+	fail "the form of the application does not work"
 [ "$(status "http://localhost:$dashboard_port/")" = 200 ] || fail "the link of the dashboard does not work"
 [ "$(status "http://$(meshctl lab ls --format '{{.Address}}'):$app_port/")" = 000 ] || fail "a port is open beyond the loopback address"
 inside=$(engine inspect --format '{{.NetworkSettings.Networks.bridge.IPAddress}}' "$container")
@@ -47,4 +49,4 @@ inside=$(engine inspect --format '{{.NetworkSettings.Networks.bridge.IPAddress}}
 goals=${GOALS-test}
 [ -z "$goals" ] || as_user docker run --rm --privileged --volume "$clone:/src" --workdir /src meshd-lab make $goals
 as_user make demo-down
-[ -z "$(engine ps -aq; engine volume ls -q; engine images -q meshd-lab)" ] || fail "make demo-down has left something"
+[ -z "$(engine ps -aq; engine volume ls -q; engine images -q --filter label=meshd-lab)" ] || fail "make demo-down has left something"

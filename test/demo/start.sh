@@ -24,13 +24,25 @@ obstacle() {
 	fi
 }
 
-remove_container() { ! docker container inspect "$container" >/dev/null 2>&1 || docker rm --force --volumes "$container" >/dev/null; }
+has_container() { docker container inspect "$container" >/dev/null 2>&1; }
+
+remove_container() { ! has_container || docker rm --force --volumes "$container" >/dev/null; }
+
+# confirm_replacement asks before a lab is deleted. Without a terminal, it only says so.
+confirm_replacement() {
+	local answer
+	echo "$1 exists. The demo replaces it, and deletes all that you have deployed or copied there."
+	[ -t 0 ] || return 0
+	read -r -p "Continue? [y/N] " answer
+	[[ $answer == [yY]* ]] || exit 1
+}
 
 in_container() {
 	local ports=$app_port-$spare_port terminal=
 	echo "The lab cannot run on this machine itself, because $1."
 	echo "It runs in one privileged container instead, $container. Its image takes some minutes the first time. Nothing is installed here."
-	docker build --file test/demo/Dockerfile --force-rm --label "$image" --tag "$image" .
+	! has_container || confirm_replacement "The container $container"
+	docker build --file test/demo/Dockerfile --force-rm --tag "$image" .
 	remove_container
 	docker run --detach --name "$container" --privileged --env PORT="$app_port" --publish "127.0.0.1:$ports:$ports" "$image" sleep infinity >/dev/null ||
 		{ remove_container; echo "demo: if one of the ports $ports is taken, choose others: make demo PORT=9480" >&2; exit 1; }
@@ -44,6 +56,7 @@ down() {
 	if has_engine && docker image inspect "$image" >/dev/null 2>&1; then
 		remove_container
 		docker image rm "$image" >/dev/null 2>&1 || true # another lab may use it
+		docker image prune --force --filter "label=$image" >/dev/null
 		echo "container $container: removed"
 	fi
 	[ -z "$(obstacle)" ] || return 0
@@ -56,6 +69,7 @@ if [ "${1:-}" = down ]; then
 	down
 elif [ -z "$why" ]; then
 	make -s go-is-there
+	[ ! -e "/var/lib/meshd-lab/${LAB:-lab}/lab.json" ] || confirm_replacement "The lab \"${LAB:-lab}\""
 	test/demo/prepare.sh
 	exec test/demo/demo.sh
 elif has_engine; then
