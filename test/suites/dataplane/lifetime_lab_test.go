@@ -201,16 +201,19 @@ func (l *lifetimeLab) giveUpSoon(c *talk) {
 }
 
 // triesInVain returns how often the server has repeated a segment, or asked whether a closed window has opened.
-func (l *lifetimeLab) triesInVain(c *talk) (tries uint8) {
+func (l *lifetimeLab) triesInVain(c *talk) uint8 {
 	l.t.Helper()
-	l.onSocket(c.server, func(fd int) error {
-		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err == nil {
-			tries = info.Probes + info.Retransmits
-		}
+	info := l.serverInfo(c)
+	return info.Probes + info.Retransmits
+}
+
+func (l *lifetimeLab) serverInfo(c *talk) (info *unix.TCPInfo) {
+	l.t.Helper()
+	l.onSocket(c.server, func(fd int) (err error) {
+		info, err = unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 		return err
 	})
-	return tries
+	return info
 }
 
 func (l *lab) onSocket(c *net.TCPConn, f func(fd int) error) {

@@ -117,13 +117,18 @@ func (l *lifetimeLab) endConnections(count int) {
 	}
 }
 
-// stall writes until the client's window is closed.
+// stall writes until the client's window is closed. On a busy machine, a deadline may pass before anything is written.
 func (l *lifetimeLab) stall(c *talk) {
 	l.t.Helper()
-	l.check(c.server.SetWriteDeadline(time.Now().Add(100 * time.Millisecond)))
-	if _, err := c.server.Write(make([]byte, 16<<20)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		l.t.Fatalf("%v: the write ended with %v", c, err)
-	}
+	data := make([]byte, 16<<20)
+	eventually.True(l.t, "the window is closed", func() bool {
+		l.check(c.server.SetWriteDeadline(time.Now().Add(100 * time.Millisecond)))
+		if _, err := c.server.Write(data); !errors.Is(err, os.ErrDeadlineExceeded) {
+			l.t.Fatalf("%v: the write ended with %v", c, err)
+		}
+		info := l.serverInfo(c)
+		return info.Notsent_bytes > 0 && info.Unacked == 0
+	})
 }
 
 func (l *lifetimeLab) loseClient(c *talk, before uint8) {
