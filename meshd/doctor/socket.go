@@ -2,22 +2,21 @@ package doctor
 
 import (
 	"context"
-	"fmt"
-	"os"
+	"errors"
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/moby/moby/api/types/container"
 
-	"github.com/meshd/meshd/internal/proc"
 	"github.com/meshd/meshd/meshd/host/machine"
 )
 
 const checkSocket = "docker socket"
 
 func dockerSocket(engine string, info engineInfo) Finding {
-	if machine.HasDockerSocket(engine) {
+	if machine.EngineHasMoved(engine) {
 		return movedSocket(machine.DockerSocket)
 	}
 	f := passed(checkSocket, "%s leads to the engine, so docker shows no cluster here, and its prunes spare no data", machine.DockerSocket)
@@ -29,10 +28,15 @@ func dockerSocket(engine string, info engineInfo) Finding {
 
 // movedSocket judges Docker's usual socket on a machine whose engine listens elsewhere.
 func movedSocket(usual string) Finding {
-	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", proc.Listener(usual))) // a user may be unable to connect
-	if string(name) == "dockerd\n" {
+	err := machine.CheckListener(usual)
+	switch {
+	case errors.Is(err, machine.ErrEngineListens):
 		return problem(checkSocket, "remove the engine's -H for this socket, then: systemctl restart docker meshd-docker.socket",
 			"the engine has taken %s back, so docker shows no cluster here, and its prunes spare no data", usual)
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return problem(checkSocket, "systemctl restart meshd-docker.socket", "nothing listens at %s, so docker does not work here", usual)
+	case err != nil:
+		return unseen(checkSocket, err)
 	}
 	return passed(checkSocket, "%s shows the cluster", usual)
 }

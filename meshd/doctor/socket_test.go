@@ -31,3 +31,20 @@ func TestEngineThatTakesItsSocketBack(t *testing.T) {
 		}
 	}
 }
+
+func TestSocketWhoseListenerIsUnknown(t *testing.T) {
+	usual := filepath.Join(t.TempDir(), "s")
+	if got := movedSocket(usual); got.Level != Unseen {
+		t.Errorf("without a connection: got %+v, want %v", got, Unseen)
+	}
+
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: usual})
+	if err != nil {
+		t.Fatal(err)
+	}
+	listener.SetUnlinkOnClose(false)
+	listener.Close()
+	if got := movedSocket(usual); got.Level != Problem {
+		t.Errorf("after the listener has ended: got %+v, want %v", got, Problem)
+	}
+}
