@@ -2,7 +2,8 @@
 
 .PHONY: bench bench-net bench-vpn bench-responses bench-socket bench-encryption bench-failover bench-steady bench-swarm bench-deploy bench-volumes bench-http bench-dns bench-scale bench-compose
 
-# bench, bench-net, bench-socket and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
+# bench, bench-connections, bench-net, bench-socket and bench-swarm fail if the working tree is worse than the revision BASE, by default
+# the last release. BASE= compares with none.
 BASE ?= $(shell cat test/last-release)
 ROUNDS ?= 8
 COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test/tools/build-revision.sh '$(BASE)'),$(error cannot build $(BASE)))")
@@ -19,8 +20,9 @@ bench-vpn: setup build ## a cluster whose nodes are in a VPN
 
 # FIGURES=tasks,rate,million selects some. The million needs 16 GiB of memory.
 .PHONY: bench-connections
+bench-connections: ROUNDS = 50
 bench-connections: setup build engine ## a million connections against DNAT, and the cost of an idle node
-	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds 50 -figures "$(FIGURES)" connections
+	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench $(COMPARE) -figures "$(FIGURES)" connections
 
 bench-responses: setup build ## the cost of counting responses of HTTP
 	go run ./test/bench -rounds 400 responses

@@ -88,7 +88,39 @@ func (b *connectionBench) publishServer(ctx context.Context) {
 func (b *connectionBench) smallTable(ctx context.Context) {
 	b.publishServer(ctx)
 	b.rates("")
+	if b.base != nil {
+		b.step(func() error { return b.againstBase(ctx) })
+	}
 	b.meshctl(ctx, "service", "rm", "server")
+}
+
+// againstBase measures the published ports of both builds in turn, and fails if this one takes fewer new connections.
+func (b *connectionBench) againstBase(ctx context.Context) error {
+	n, err := newNetBench(ctx, b.base, b.netOptions, nil)
+	if err != nil {
+		return err
+	}
+	n.duration = b.duration
+	base := &connectionBench{sleepBench{script: script{netBench: n}}}
+	base.publishServer(ctx)
+	if base.err != nil {
+		return base.err
+	}
+	t := newTable(baseName, ourName)
+	columns, builds := []string{baseName, ourName}, map[string]*connectionBench{baseName: base, ourName: b}
+	for range b.rounds {
+		for _, clients := range []int{1, 8} {
+			for _, column := range columns {
+				rate, err := builds[column].connect(taskNode, clients)
+				if err != nil {
+					return err
+				}
+				t.add(fmt.Sprintf("%d at a time, %s", clients, rateRow), column, rate)
+			}
+		}
+		slices.Reverse(columns)
+	}
+	return t.compareBuilds(os.Stdout)
 }
 
 func (b *connectionBench) connect(node string, clients int) (float64, error) {

@@ -39,8 +39,8 @@
 //	bench volumes   moves against rsync and against a restart in place, and
 //	                backups against restic alone
 //
-// With -base, create, swarm, socket and net also measure another build of meshd, and fail if
-// this one is worse by more than the noise of the run, or for net by 10 %.
+// With -base, connections, create, swarm, socket and net also measure another build of meshd, and
+// fail if this one is worse by more than the noise of the run, or for net by 10 %.
 package main
 
 import (
@@ -90,7 +90,7 @@ type benchmark struct {
 func run(ctx context.Context) error {
 	rounds := flag.Int("rounds", 7, "number of measurements per figure")
 	meshd := flag.String("meshd", "bin/meshd", "path of the daemon to measure")
-	base := flag.String("base", "", "create, swarm, net, socket, vpn: directory with meshd and meshd-http of a build to compare with")
+	base := flag.String("base", "", "connections, create, swarm, net, socket, vpn: directory with the programs of a build to compare with")
 	image := flag.String("image", "build/sample.tar", "image of the containers")
 	sample := flag.String("sample", "bin/sample", "path of the program that runs on the nodes themselves")
 	tasks := flag.Int("tasks", 10, "swarm: number of tasks of the service that is updated and loses tasks")
@@ -141,8 +141,8 @@ func run(ctx context.Context) error {
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
 	}
-	if !slices.Contains([]string{"create", "swarm", "net", "socket", "vpn"}, flag.Arg(0)) || *rounds < minRounds {
-		return fmt.Errorf("-base needs the benchmark create, swarm, net, socket or vpn, and at least %d rounds", minRounds)
+	if !slices.Contains([]string{"connections", "create", "swarm", "net", "socket", "vpn"}, flag.Arg(0)) || *rounds < minRounds {
+		return fmt.Errorf("-base needs the benchmark connections, create, swarm, net, socket or vpn, and at least %d rounds", minRounds)
 	}
 	return measure.inLab(ctx, "benchbase", filepath.Join(*base, "meshd"), *image, func(ctx context.Context, l *lab.Lab) error {
 		options.base = l
