@@ -58,7 +58,7 @@ func TestMainJob(t *testing.T) {
 	})
 
 	for _, m := range []*machine{manager, worker} {
-		const inTask = "docker exec $(docker ps --quiet) /sample "
+		const inTask = "docker exec $(docker ps --quiet --filter name=web) /sample "
 		if addrs := strings.Fields(m.must(t, inTask+"lookup tasks.web")); len(addrs) != 2 {
 			t.Errorf("on %s, tasks.web has the addresses %q, want two", m.name, addrs)
 		}
