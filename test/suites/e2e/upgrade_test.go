@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
@@ -157,11 +158,14 @@ func (c *upgraded) checkCertificate(node string) {
 	}
 }
 
-// containers returns the IDs and start times of the running containers.
+// containers returns the IDs and start times of the running containers, without the one in which a new version tries its network.
 func (c *upgraded) containers(nodes []string) (out []string) {
 	for _, node := range nodes {
-		for id := range strings.FieldsSeq(c.mustDocker(node, "ps", "--quiet")) {
-			out = append(out, c.mustDocker(node, "inspect", "--format", "{{.Name}} {{.Id}} {{.State.StartedAt}}", id))
+		for name := range strings.FieldsSeq(c.mustDocker(node, "ps", "--format", "{{.Names}}")) {
+			if strings.HasPrefix(name, helper.DoctorPrefix) {
+				continue
+			}
+			out = append(out, c.mustDocker(node, "container", "inspect", "--format", "{{.Name}} {{.Id}} {{.State.StartedAt}}", name))
 		}
 	}
 	slices.Sort(out)
