@@ -47,13 +47,20 @@ func Peer(conn *net.UnixConn) (peer *unix.Ucred, err error) {
 
 // Listener returns the PID of the process that listens on the unix socket at path, or zero if none is visible.
 func Listener(path string) int {
+	pid, _ := FindListener(path) // zero after an error
+	return pid
+}
+
+// FindListener is like Listener, and also returns why it could not connect.
+func FindListener(path string) (pid int, err error) {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: path})
 	if err != nil {
-		return 0
+		return 0, err
 	}
 	defer conn.Close()
-	if peer, err := Peer(conn); err == nil {
-		return int(peer.Pid)
+	peer, err := Peer(conn)
+	if err != nil {
+		return 0, err
 	}
-	return 0
+	return int(peer.Pid), nil
 }

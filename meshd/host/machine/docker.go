@@ -3,7 +3,6 @@ package machine
 import (
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"strings"
 
@@ -33,16 +32,11 @@ func EngineHasMoved(engine string) bool {
 
 // CheckListener returns nil if another program than the engine listens at a socket.
 func CheckListener(socket string) error {
-	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket})
+	pid, err := proc.FindListener(socket)
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	peer, err := proc.Peer(conn)
-	if err != nil {
-		return err
-	}
-	program, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", peer.Pid))
+	program, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 	if err != nil {
 		return fmt.Errorf("find the program that listens at %s: %w", socket, err)
 	}
