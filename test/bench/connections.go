@@ -100,46 +100,51 @@ func (b *connectionBench) againstBase(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.duration = b.duration
 	base := &connectionBench{sleepBench{script: script{netBench: n}}}
 	base.publishServer(ctx)
 	if base.err != nil {
 		return base.err
 	}
 	t := newTable(baseName, ourName)
-	columns, builds := []string{baseName, ourName}, map[string]*connectionBench{baseName: base, ourName: b}
-	for range b.rounds {
-		for _, clients := range []int{1, 8} {
-			for _, column := range columns {
-				rate, err := builds[column].connect(taskNode, clients)
-				if err != nil {
-					return err
-				}
-				t.add(fmt.Sprintf("%d at a time, %s", clients, rateRow), column, rate)
-			}
-		}
-		slices.Reverse(columns)
+	err = b.takeTurns(t, "%d at a time, "+rateRow, base.portOn(taskNode))
+	if err != nil {
+		return err
 	}
 	return t.compareBuilds(os.Stdout)
 }
 
-func (b *connectionBench) connect(node string, clients int) (float64, error) {
-	return b.once(way{node: lab.Client, target: at(b.address[node], published)}, mode{name: "connect", per: 1, streams: clients})
+// portOn returns the way from the lab's client to the published port of a node.
+func (b *connectionBench) portOn(node string) way {
+	return way{lab: b.lab, node: lab.Client, target: at(b.address[node], published)}
 }
 
-// rates measures both nodes in turn.
+func (b *connectionBench) connect(w way, clients int) (float64, error) {
+	return b.once(w, mode{name: "connect", per: 1, streams: clients})
+}
+
+// rates compares meshd to DNAT.
 func (b *connectionBench) rates(suffix string) {
-	columns, nodes := []string{byDNAT, ourName}, map[string]string{byDNAT: dnatNode, ourName: taskNode}
+	b.step(func() error { return b.takeTurns(b.table, rateRow+", %d at a time"+suffix, b.portOn(dnatNode)) })
+}
+
+// takeTurns measures new connections on another way, for the table's first column, and at meshd's published port. row is a format for
+// the number of clients.
+func (b *connectionBench) takeTurns(t *table, row string, other way) error {
+	columns, ways := []string{t.columns[0], ourName}, map[string]way{t.columns[0]: other, ourName: b.portOn(taskNode)}
 	b.duration = netTime / 4 // the speed of a machine changes from second to second
 	for range b.rounds {
 		for _, clients := range []int{1, 8} {
 			for _, column := range columns {
-				row := fmt.Sprintf("%s, %d at a time%s", rateRow, clients, suffix)
-				b.note(row, column, func() (float64, error) { return b.connect(nodes[column], clients) })
+				rate, err := b.connect(ways[column], clients)
+				if err != nil {
+					return err
+				}
+				t.add(fmt.Sprintf(row, clients), column, rate)
 			}
 		}
 		slices.Reverse(columns)
 	}
+	return nil
 }
 
 // cpuDuring returns the CPU time of meshd on taskNode during a function.

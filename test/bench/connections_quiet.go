@@ -47,7 +47,7 @@ func (b *connectionBench) million(ctx context.Context) {
 	b.duration = 10 * time.Second
 	for short := 0.0; short < shortTotal && b.err == nil; {
 		var rate float64
-		rate, b.err = b.connect(taskNode, 8)
+		rate, b.err = b.connect(b.portOn(taskNode), 8)
 		short += rate * b.duration.Seconds()
 	}
 	b.table.add("idle meshd with the quiet connections, % of a core", ourName, b.idleCPU())
