@@ -117,6 +117,8 @@ type Config struct {
 
 	// Network is for simulations. The default is TCP.
 	Network rpc.Network
+	// Raft is for simulations.
+	Raft consensus.Simulation
 	// OpenChannel is for simulations. See notify.Config.
 	OpenChannel func(url string) (notify.Target, error)
 
@@ -137,7 +139,7 @@ func Open(cfg Config) (*Manager, error) {
 	mgr.stats = stats.New(mgr.store)
 	raft, err := consensus.Open(consensus.Config{
 		Dir: cfg.RaftDir, Reserve: limits.RaftReserve, Vault: cfg.Vault, NodeID: cfg.NodeID, Addr: cfg.Addr,
-		Store: mgr.store, Server: mgr.server, Client: cfg.Client, Logger: cfg.Logger,
+		Store: mgr.store, Server: mgr.server, Client: cfg.Client, Logger: cfg.Logger, Simulation: cfg.Raft,
 		Fatal: func(err error) { mgr.broken <- err },
 	})
 	if err != nil {

@@ -2,10 +2,12 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/meshd/manager"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -24,24 +26,36 @@ func newVault(raftDir string, k *certs.Keeper) (*certs.Vault, error) {
 // lockRetry is the pause before this manager tries again to encrypt its state.
 const lockRetry = 10 * time.Second
 
-// keepLock keeps this manager's data encrypted as the replicated state requires. It first waits until the store has caught up, since the
-// manager's own disk may contain an older unlock key, or none.
+// Autolock keeps a manager's data encrypted as the replicated state requires.
+type Autolock struct {
+	Manager *manager.Manager
+	Vault   *certs.Vault
+	Keeper  *certs.Keeper
+	Log     *slog.Logger
+}
+
 func (n *Node) keepLock(ctx context.Context) error {
-	for n.Manager.Barrier(ctx) != nil {
+	return Autolock{n.Manager, n.Vault, n.Keeper, n.log}.Run(ctx)
+}
+
+// Run follows the unlock key until ctx ends. It first waits until the store has caught up, since the manager's own disk may contain an
+// older unlock key, or none.
+func (a Autolock) Run(ctx context.Context) error {
+	for a.Manager.Barrier(ctx) != nil {
 		if !tick.Sleep(ctx, time.Second) {
 			return nil
 		}
 	}
 	for ctx.Err() == nil {
-		n.followLock(ctx)
+		a.followLock(ctx)
 	}
 	return nil
 }
 
 // followLock returns when ctx ends, or when it has missed changes of the store.
-func (n *Node) followLock(ctx context.Context) {
+func (a Autolock) followLock(ctx context.Context) {
 	var now *store.Cluster
-	w := n.Manager.Store().Watch(func(v *store.View) { now = v.Cluster() })
+	w := a.Manager.Store().Watch(func(v *store.View) { now = v.Cluster() })
 	defer w.Close()
 	due := time.NewTimer(0)
 	defer due.Stop()
@@ -50,8 +64,8 @@ func (n *Node) followLock(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-due.C:
-			if err := n.lock(ctx, now); err != nil && ctx.Err() == nil {
-				n.log.Error("cannot encrypt manager state with a new key yet, trying again", "error", err)
+			if err := a.lock(ctx, now); err != nil && ctx.Err() == nil {
+				a.Log.Error("cannot encrypt manager state with a new key yet, trying again", "error", err)
 				due.Reset(lockRetry)
 			}
 		case c, ok := <-w.C:
@@ -70,7 +84,7 @@ func (n *Node) followLock(ctx context.Context) {
 
 // lock encrypts this manager's data keys with the cluster's unlock key. If that key has changed, or if an earlier attempt was
 // interrupted, it also encrypts all data with a new data key.
-func (n *Node) lock(ctx context.Context, c *store.Cluster) error {
+func (a Autolock) lock(ctx context.Context, c *store.Cluster) error {
 	if c == nil {
 		return nil
 	}
@@ -78,21 +92,21 @@ func (n *Node) lock(ctx context.Context, c *store.Cluster) error {
 	if err != nil {
 		return err
 	}
-	if err := n.Vault.Lock(key); err != nil {
+	if err := a.Vault.Lock(key); err != nil {
 		return err
 	}
 	began := time.Now()
 	replaced := false
-	err = n.Vault.DropOldKeys(func() error {
-		n.log.Info("encrypting manager state with a new key")
-		if err := n.Manager.Reencrypt(ctx); err != nil {
+	err = a.Vault.DropOldKeys(func() error {
+		a.Log.Info("encrypting manager state with a new key")
+		if err := a.Manager.Reencrypt(ctx); err != nil {
 			return err
 		}
 		replaced = true
-		return n.Keeper.Keep(n.Vault)
+		return a.Keeper.Keep(a.Vault)
 	})
 	if err == nil && replaced {
-		n.log.Info("manager state encrypted with a new key, old key removed", "duration", time.Since(began))
+		a.Log.Info("manager state encrypted with a new key, old key removed", "duration", time.Since(began))
 	}
 	return err
 }

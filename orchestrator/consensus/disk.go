@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -42,7 +41,7 @@ type disk struct {
 
 	// writes is held from the encryption of a value until it is stored, so that data encrypted
 	// with an old key cannot reach a reencrypted log.
-	writes sync.Mutex
+	writes mutex
 	// bytesSinceSnapshot counts the bytes of stored entries. At snapshotBytes, snapshotNeeded is
 	// signalled.
 	bytesSinceSnapshot, snapshotBytes int
@@ -55,6 +54,7 @@ type disk struct {
 	short   bool
 	// unsynced is set after the log file was replaced, until the directory is synced.
 	unsynced bool
+	sim      Simulation
 	onStep   func(step string) // Config.onStep, or a function that does nothing
 }
 
@@ -69,7 +69,10 @@ func openDisk(cfg Config, logger hclog.Logger, stop <-chan struct{}) (*disk, err
 	if err != nil {
 		return nil, fmt.Errorf("consensus: %w", err)
 	}
-	d := &disk{path: filepath.Join(dir, logFile), aead: vault.AEAD(), onStep: cfg.onStep, snapshotBytes: cmp.Or(cfg.snapshotBytes, snapshotBytes), snapshotNeeded: make(chan struct{}, 1)}
+	d := &disk{
+		path: filepath.Join(dir, logFile), aead: vault.AEAD(), writes: newMutex(), sim: cfg.Simulation, onStep: cfg.onStep,
+		snapshotBytes: cmp.Or(cfg.snapshotBytes, snapshotBytes), snapshotNeeded: make(chan struct{}, 1),
+	}
 	if d.onStep == nil {
 		d.onStep = func(string) {}
 	}
@@ -84,7 +87,7 @@ func openDisk(cfg Config, logger hclog.Logger, stop <-chan struct{}) (*disk, err
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("consensus: open snapshots: %w", err), d.Close())
 	}
-	d.snapshots = &sealedSnapshots{files: files, dir: filepath.Join(dir, "snapshots"), aead: d.aead, onStep: d.onStep}
+	d.snapshots = &sealedSnapshots{files: files, dir: filepath.Join(dir, "snapshots"), disk: d, writing: newMutex()}
 	if err := checkSnapshots(d.snapshots.dir, d.snapshots); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -143,7 +146,7 @@ func (d *disk) Close() error { return d.file.Close() }
 func (d *disk) write(fn func() error) error {
 	d.writes.Lock()
 	defer d.writes.Unlock()
-	if err := d.syncReplaced(); err != nil {
+	if err := cmp.Or(d.sim.beforeWrite(), d.syncReplaced()); err != nil {
 		return err
 	}
 	defer d.keepReserve()

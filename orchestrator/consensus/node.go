@@ -41,6 +41,7 @@ type Config struct {
 	Fatal  func(error)
 	Logger *slog.Logger
 
+	Simulation Simulation
 	// wrapLogs lets tests inject failures into the log.
 	wrapLogs func(raft.LogStore) raft.LogStore
 	// snapshotBytes overrides the constant in tests.
@@ -166,9 +167,7 @@ func raftConfig(cfg Config) *raft.Config {
 	c.ElectionTimeout = electionTimeout
 	c.LeaderLeaseTimeout = leaseTimeout
 	c.CommitTimeout = commitTimeout
-	c.SnapshotInterval = snapshotEvery
-	c.SnapshotThreshold = snapshotAfter
-	c.TrailingLogs = keepLogs
+	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = cfg.Simulation.snapshots()
 	c.Logger = newRaftLogger(cfg.Logger)
 	c.NoLegacyTelemetry = true
 	return c

@@ -273,7 +273,7 @@ func (s *sealedSnapshots) reencrypt(ctx context.Context, t raft.Transport) error
 		if kept, err = s.copySnapshot(ctx, list[0].ID, t); err != nil {
 			return err
 		}
-		s.onStep("snapshot copied")
+		s.disk.onStep("snapshot copied")
 	}
 	return s.removeOthers(kept)
 }
@@ -311,7 +311,7 @@ func (s *sealedSnapshots) removeOthers(id string) error {
 				return err
 			}
 			path += tmpSuffix
-			s.onStep("snapshot renamed")
+			s.disk.onStep("snapshot renamed")
 		}
 		if err := os.RemoveAll(path); err != nil {
 			return err

@@ -29,31 +29,32 @@ const (
 type sealedSnapshots struct {
 	files *raft.FileSnapshotStore
 	dir   string
-	aead  cipher.AEAD
-	// writing is read-locked while raft writes a snapshot, and write-locked while snapshots are
-	// reencrypted.
-	writing sync.RWMutex
+	disk  *disk
+	// writing is held while raft writes a snapshot, and while snapshots are reencrypted.
+	writing mutex
 	created atomic.Int64 // when the last snapshot was begun, in milliseconds
-	onStep  func(step string)
 }
 
 // Create implements raft.SnapshotStore.
 func (s *sealedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration,
 	ci uint64, t raft.Transport,
 ) (raft.SnapshotSink, error) {
-	s.writing.RLock()
+	s.writing.Lock()
 	sink, err := s.create(v, index, term, c, ci, t)
 	if err != nil {
-		s.writing.RUnlock()
+		s.writing.Unlock()
 		return nil, err
 	}
-	sink.done = sync.OnceFunc(s.writing.RUnlock)
+	sink.done = sync.OnceFunc(s.writing.Unlock)
 	return sink, nil
 }
 
 func (s *sealedSnapshots) create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration,
 	ci uint64, t raft.Transport,
 ) (*sealedSink, error) {
+	if err := s.disk.sim.beforeWrite(); err != nil {
+		return nil, err
+	}
 	if s.created.Load() == time.Now().UnixMilli() { // raft would give it the same name
 		time.Sleep(time.Millisecond) //nolint:forbidigo // it waits for the clock itself
 	}
@@ -62,7 +63,7 @@ func (s *sealedSnapshots) create(v raft.SnapshotVersion, index, term uint64, c r
 	if err != nil {
 		return nil, err
 	}
-	w, err := newSealWriter(s.aead, sink)
+	w, err := newSealWriter(s.disk.aead, sink)
 	if err != nil {
 		sink.Cancel() // the first error is the cause
 		return nil, err
@@ -86,7 +87,7 @@ func (s *sealedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 		return nil, nil, err
 	}
 	m.Size = plainSize(m.Size) // raft reads this many bytes and sends them to followers
-	return m, newSealReader(s.aead, rc), nil
+	return m, newSealReader(s.disk.aead, rc), nil
 }
 
 // plainSize returns the size of the plaintext in a sealed file of the given size.

@@ -66,7 +66,7 @@ func TestSealedLogs(t *testing.T) {
 	vault, err := certs.OpenVault(t.TempDir(), nil, true)
 	noError(t, err)
 	below := raft.NewInmemStore()
-	s := &sealedLogs{LogStore: below, disk: &disk{aead: vault.AEAD()}}
+	s := &sealedLogs{LogStore: below, disk: &disk{aead: vault.AEAD(), writes: newMutex()}}
 	in := &raft.Log{Index: 3, Term: 2, Type: raft.LogCommand, Data: []byte(marker), Extensions: []byte("x")}
 	noError(t, s.StoreLog(in))
 	if string(in.Data) != marker {
