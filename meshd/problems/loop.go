@@ -141,7 +141,7 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 		l.wake = control.Earlier(l.wake, l.due[s])
 	}
 	l.rested = time.Now().Add(min(max(idleShare*busy, minRest), maxRest))
-	err := store.TransactOnce(ctx, l.store, l.proposer, func(tx *store.Tx) error {
+	err := store.Transact(ctx, l.store, l.proposer, func(tx *store.Tx) error {
 		c := &judge.Case{View: tx.View, Now: time.Now(), Again: l.wake}
 		l.write(tx, c, l.list(c))
 		l.wake = c.Again

@@ -43,7 +43,8 @@ func (l *Levels) Round(ctx context.Context) (again time.Time, err error) {
 		}
 	}
 	raised := false
-	err = store.TransactOnce(ctx, l.store, l.raft, func(tx *store.Tx) error {
+	err = store.Transact(ctx, l.store, l.raft, func(tx *store.Tx) error {
+		raised = false
 		if err := tx.Migrate(); err != nil || tx.Len() > 0 {
 			return err
 		}

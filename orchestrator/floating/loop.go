@@ -71,7 +71,7 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 	case now.Before(l.rested):
 		return l.rested, nil
 	}
-	err := store.TransactOnce(ctx, l.store, l.proposer, func(tx *store.Tx) error {
+	err := store.Transact(ctx, l.store, l.proposer, func(tx *store.Tx) error {
 		r := round{Tx: tx, now: time.Now(), before: l.began, began: map[string]time.Time{}}
 		r.decide()
 		l.used, l.began, l.due, l.rested = len(tx.Addresses()) > 0, r.began, r.due, r.now.Add(idleShare*time.Since(r.now))

@@ -18,7 +18,7 @@ const (
 
 // Errors of rejected batches. They are the same on every replica.
 var (
-	// ErrSequence is returned if the object was changed or removed since it was read.
+	// ErrSequence is returned if something was changed or removed since it was read.
 	ErrSequence = errors.New("update out of sequence")
 	// ErrExists is returned if there already is an object with this ID.
 	ErrExists = errors.New("object exists")
@@ -43,7 +43,7 @@ type Change struct {
 	Base   uint64
 	Object Object
 
-	// old is the object that an Update replaces, if it is known.
+	// old is the object that an Update replaces or a Remove removes, if it is known.
 	old Object
 	// patch replaces Object in an Update that was read from the log.
 	patch *patch
@@ -57,10 +57,13 @@ type Batch struct {
 	// Time is used for CreatedAt and UpdatedAt, so that they are the same on all replicas.
 	Time    time.Time
 	Changes []Change
+	// Footprint is nil unless the batch is from a transaction.
+	Footprint *Footprint
 }
 
 // Proposer replicates a batch. It returns the raft index of the batch once the store of this
-// node has applied it. If Apply rejects the batch, Propose returns that error.
+// node has applied it. If Apply rejects the batch, Propose returns that error. A proposer of a replicated
+// store also checks the Footprint, and returns a StaleError.
 type Proposer interface {
 	Propose(ctx context.Context, b Batch) (index uint64, err error)
 }
@@ -95,56 +98,8 @@ func (t *Tx) Save(o Object) {
 
 // Remove removes an object. o must be the object that was read.
 func (t *Tx) Remove(o Object) {
-	t.changes = append(t.changes, Change{Action: Remove, Kind: o.Kind(), Key: o.Key(), Base: Version(o)})
+	t.changes = append(t.changes, Change{Action: Remove, Kind: o.Kind(), Key: o.Key(), Base: Version(o), old: t.lookup(o.Kind(), o.Key())})
 }
 
 // Len returns the number of changes so far.
 func (t *Tx) Len() int { return len(t.changes) }
-
-// maxAttempts limits the retries of Transact. After that many conflicts the caller should start
-// again with the current state.
-const maxAttempts = 20
-
-// Transact calls fn with the current state and proposes the changes that it collects. If
-// another change conflicts, Transact tries again, so fn may run several times and must have no
-// other effects. If fn returns an error, or a change has a kind that the level of the cluster does
-// not allow, nothing is proposed.
-func Transact(ctx context.Context, s *Store, p Proposer, fn func(*Tx) error) error {
-	var err error
-	for range maxAttempts {
-		var proposed bool
-		if proposed, err = transact(ctx, s, p, fn); !proposed || !errors.Is(err, ErrSequence) {
-			return err
-		}
-	}
-	return err
-}
-
-// TransactOnce is Transact without retries. If the objects have changed, it returns
-// ErrSequence.
-func TransactOnce(ctx context.Context, s *Store, p Proposer, fn func(*Tx) error) error {
-	_, err := transact(ctx, s, p, fn)
-	return err
-}
-
-// transact makes one attempt. proposed is false if the error is not from p.
-func transact(ctx context.Context, s *Store, p Proposer, fn func(*Tx) error) (proposed bool, err error) {
-	tx := &Tx{}
-	s.View(func(v *View) {
-		tx.View = v.forTransaction()
-		if err = fn(tx); err == nil && s.scope != nil {
-			err = s.scope.Check(tx)
-		}
-		if err == nil {
-			err = tx.checkKinds()
-		}
-		tx.View = nil
-	})
-	if proposed = err == nil && len(tx.changes) > 0; proposed {
-		_, err = p.Propose(ctx, Batch{Time: time.Now().UTC(), Changes: tx.changes})
-	}
-	if err == nil && s.draft {
-		s.steps = append(s.steps, fn)
-	}
-	return proposed, err
-}

@@ -1,9 +1,6 @@
 package store
 
-import (
-	"context"
-	"time"
-)
+import "context"
 
 // Draft returns a private copy of the store, to be changed through its Local proposer. It records the functions of its
 // transactions, so that they can be repeated on the original (TakeSteps). Only one goroutine may use it at a time.
@@ -22,19 +19,20 @@ func (s *Store) TakeSteps() (steps []func(*Tx) error) {
 	return steps
 }
 
-// Atomically lets fn run transactions on a draft of s, and then proposes all their changes as one batch. Like TransactOnce, it does
-// not retry.
+// Atomically lets fn run transactions on a draft of s, and then proposes all their changes as one batch. Like Transact, it tries again
+// if anything that fn has read from the draft has changed in s.
 func Atomically(ctx context.Context, s *Store, p Proposer, fn func(*Store, Proposer) error) error {
-	m := &merger{draft: s.Draft(), before: map[objectID]Object{}}
-	if err := fn(m.draft, m); err != nil {
-		return err
-	}
-	changes := m.changes()
-	if len(changes) == 0 {
-		return nil
-	}
-	_, err := p.Propose(ctx, Batch{Time: time.Now().UTC(), Changes: changes})
-	return err
+	return commit(ctx, p, maxAttempts, func() (Batch, error) {
+		m := &merger{draft: s.Draft(), before: map[objectID]Object{}}
+		v := &m.draft.view
+		v.reads = querySet{}
+		index := v.index
+		if err := fn(m.draft, m); err != nil {
+			return Batch{}, err
+		}
+		changes := m.changes()
+		return Batch{Changes: changes, Footprint: v.footprint(index, changes)}, nil
+	})
 }
 
 // merger applies batches to a draft, and remembers what their objects were at first.
@@ -65,7 +63,7 @@ func (m *merger) changes() (out []Change) {
 			*next.meta() = *old.meta()
 			out = append(out, Change{Action: Update, Kind: id.kind, Key: id.key, Base: Version(old), Object: next, old: old})
 		case old != nil:
-			out = append(out, Change{Action: Remove, Kind: id.kind, Key: id.key, Base: Version(old)})
+			out = append(out, Change{Action: Remove, Kind: id.kind, Key: id.key, Base: Version(old), old: old})
 		case next != nil:
 			out = append(out, Change{Action: Create, Kind: id.kind, Key: id.key, Object: next})
 		}

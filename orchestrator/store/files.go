@@ -85,7 +85,7 @@ func (v *View) File(key string) (f File, ok bool) {
 
 // Files returns all files, in any order.
 func (v *View) Files() []File {
-	rows := fileTable.in(v).rows
+	rows := fileTable.in(v).unscoped().rows
 	out := make([]File, 0, v.files.count)
 	for key := range rows {
 		f, _ := v.File(key)
@@ -100,7 +100,10 @@ func (v *View) Files() []File {
 }
 
 // FileUsage returns the number of files and the size of their values in bytes.
-func (v *View) FileUsage() (files int, bytes int64) { return v.files.count, v.files.bytes }
+func (v *View) FileUsage() (files int, bytes int64) {
+	v.reads.add(KindFile, wholeTable, "")
+	return v.files.count, v.files.bytes
+}
 
 // FilesChanged returns the index of the last change of a file. After a restart it may be higher, but a watcher
 // gets all later changes in any case.

@@ -203,6 +203,7 @@ func (v *View) tableOf(k Kind) anyTable { return v.tables[declarationOf(k).slot]
 // lookup returns an object, or nil if there is none.
 func (v *View) lookup(k Kind, key string) Object {
 	if d := declarationOf(k); d != nil {
+		v.reads.add(k, byKey, key)
 		return v.tables[d.slot].object(key)
 	}
 	return nil

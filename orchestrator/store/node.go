@@ -141,7 +141,7 @@ func (t *Tx) BlockNodes(now, until time.Time, nodeIDs ...string) {
 		t.blockInOldForm(now, until, nodeIDs)
 		return
 	}
-	removeExpired(t, blockTable.in(t.View).index(blockByEnd), now, func(b *block) bool { return slices.Contains(nodeIDs, b.NodeID) })
+	removeExpired(t, blockTable.in(t.View).unscoped().index(blockByEnd), now, func(b *block) bool { return slices.Contains(nodeIDs, b.NodeID) })
 	for _, id := range nodeIDs {
 		t.Save(&block{NodeID: id, Until: until.UTC()})
 	}

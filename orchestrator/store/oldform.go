@@ -39,7 +39,9 @@ func oldFormOf(s *Spec) []string {
 	return one(end)
 }
 
-func (v *View) oldForms() map[string]map[string]*Spec { return specTable.in(v).index(specByOldForm) }
+func (v *View) oldForms() map[string]map[string]*Spec {
+	return specTable.in(v).unscoped().index(specByOldForm)
+}
 
 func (v *View) oldFiles() map[string]*Spec { return v.oldForms()[filePrefix] }
 

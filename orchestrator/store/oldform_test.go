@@ -77,7 +77,7 @@ func TestMigrationKeepsEverythingInEachStep(t *testing.T) {
 		for range 10 {
 			c.do(func(tx *Tx) { tx.BlockNodes(now.Add(step.after), now.Add(100*time.Hour), "late") })
 		}
-		if got := len(blockTable.in(&c.store.view).rows) - 1; got != step.blocked {
+		if got := len(blockTable.in(&c.store.view).table.rows) - 1; got != step.blocked {
 			t.Errorf("%d blocks after %s, want %d", got, step.after, step.blocked)
 		}
 	}
@@ -95,7 +95,7 @@ func TestMigrationOfLongList(t *testing.T) {
 	}
 	c := newTestCluster(t, cluster)
 	c.migrate(func(*Store) {})
-	if got := len(blockTable.in(&c.store.view).rows); got != listed {
+	if got := len(blockTable.in(&c.store.view).table.rows); got != listed {
 		t.Errorf("%d blocks, want %d", got, listed)
 	}
 	if i := slices.IndexFunc(c.entries[1:], func(e []byte) bool { return len(e) > len(c.entries[0])/4 }); i >= 0 {

@@ -130,6 +130,7 @@ const (
 	DiskLow            ConditionType = "disk_low"            // the directory Name
 	InodesLow          ConditionType = "inodes_low"          // the directory Name
 	DiskFilling        ConditionType = "disk_filling"        // the directory Name
+	DiskUnwritable     ConditionType = "disk_unwritable"     // a manager cannot write to its file Name, with the Error
 	MapFilling         ConditionType = "map_filling"         // the map Name, whose capacity is Total
 	TableFilling       ConditionType = "table_filling"       // the table of connections of the part Name, whose limit is Total
 	TableFull          ConditionType = "table_full"          // the same table has refused a connection

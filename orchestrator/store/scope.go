@@ -1,10 +1,5 @@
 package store
 
-import (
-	"iter"
-	"slices"
-)
-
 // Scope limits what a user of the API reads and writes.
 type Scope interface {
 	// Sees reports whether an object exists for the user. v has all objects. For a user of all stacks, only the kind may matter.
@@ -69,43 +64,4 @@ func (t *Tx) Changes() []Event {
 		events[i] = Event{Action: c.Action, Old: t.lookup(c.Kind, c.Key), New: c.Object}
 	}
 	return events
-}
-
-// visibleRows reads a table through the scope of a view.
-type visibleRows[T Object] struct {
-	*table[T]
-	view *View
-}
-
-func (r visibleRows[T]) get(key string) (none T) {
-	if o, found := r.rows[key]; found && (r.view.whole == nil || r.view.Sees(o)) {
-		return o
-	}
-	return none
-}
-
-func (r visibleRows[T]) byName(name string) T        { return r.get(r.names[name]) }
-func (r visibleRows[T]) all() []T                    { return r.keep(r.table.all()) }
-func (r visibleRows[T]) by(ix int, value string) []T { return r.keep(r.table.by(ix, value)) }
-
-// each returns what by does, but in any order. It is for lookups that end early.
-func (r visibleRows[T]) each(ix int, value string) iter.Seq[T] {
-	return r.filter(r.index(ix)[value])
-}
-
-func (r visibleRows[T]) keep(all []T) []T {
-	if r.view.whole == nil || len(all) > 1 && r.view.SeesStack("") && r.view.Sees(all[0]) {
-		return all
-	}
-	return slices.DeleteFunc(all, func(o T) bool { return !r.view.Sees(o) })
-}
-
-func (r visibleRows[T]) filter(rows map[string]T) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		for _, o := range rows {
-			if (r.view.whole == nil || r.view.Sees(o)) && !yield(o) {
-				return
-			}
-		}
-	}
 }

@@ -13,6 +13,9 @@
 // replica rejects the whole batch with the same error. Watchers receive the changes in the
 // order of the commits.
 //
+// A transaction also records what it reads, and the leader refuses its batch if any of that has changed (footprint.go). So a rule that
+// spans objects holds if one transaction checks it and makes the change.
+//
 // One table declares the kinds of objects (kinds.go). A kind may be stored once the cluster has
 // reached its level (level.go).
 //

@@ -16,6 +16,8 @@ type anyTable interface {
 	remove(key string)
 	// nameOf returns the unique name of an object, or "" if it has none. taken reports whether a stored object has it.
 	nameOf(o Object) (name string, taken bool)
+	// queriesOf adds the queries that return an object.
+	queriesOf(o Object, to querySet)
 	// appendTo appends all objects, sorted by key.
 	appendTo(out []Object) []Object
 	// copy returns a table with the same rows. It is for a single goroutine.

@@ -20,6 +20,8 @@ type View struct {
 	// unknown contains the fields with content that this version does not know.
 	unknown map[objectID]unknownFields
 	files   fileUsage
+	// reads records the queries of a transaction. It is nil in other views.
+	reads querySet
 
 	// whole is set if scope hides objects of this view. visible is set if this is the view of a transaction within a scope.
 	scope          Scope
@@ -62,7 +64,7 @@ func (v *View) Node(id string) *Node { return nodeTable.in(v).get(id) }
 func (v *View) Nodes() []*Node { return nodeTable.in(v).all() }
 
 // NodeCount returns the number of nodes.
-func (v *View) NodeCount() int { return len(nodeTable.in(v).rows) }
+func (v *View) NodeCount() int { return len(nodeTable.in(v).unscoped().rows) }
 
 // Service returns a service, or nil if there is none.
 func (v *View) Service(id string) *Service { return serviceTable.in(v).get(id) }
@@ -88,7 +90,9 @@ func (v *View) Task(id string) *Task { return taskTable.in(v).get(id) }
 func (v *View) Tasks() []*Task { return taskTable.in(v).all() }
 
 // EachTask returns the same tasks in any order, which takes much less time if there are many.
-func (v *View) EachTask() iter.Seq[*Task] { return taskTable.in(v).filter(taskTable.in(v).rows) }
+func (v *View) EachTask() iter.Seq[*Task] {
+	return taskTable.in(v).filter(taskTable.in(v).unscoped().rows)
+}
 
 // TasksOfService returns the tasks of a service, including those that have ended.
 func (v *View) TasksOfService(id string) []*Task { return taskTable.in(v).by(taskByService, id) }

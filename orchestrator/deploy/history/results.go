@@ -65,7 +65,7 @@ func (r *results) round(ctx context.Context) (time.Time, error) {
 		var busy time.Duration
 		for stack, t := range r.trials {
 			done := false
-			err := store.TransactOnce(ctx, r.book.Store, r.book.Proposer, func(tx *store.Tx) error {
+			err := store.Transact(ctx, r.book.Store, r.book.Proposer, func(tx *store.Tx) error {
 				began := time.Now()
 				done = r.judge(tx, stack, t)
 				busy += time.Since(began)

@@ -92,7 +92,7 @@ func (c *copier) Round(ctx context.Context) (time.Time, error) {
 	if c.due.IsZero() || now.Before(c.due) {
 		return c.due, nil
 	}
-	if err := store.TransactOnce(ctx, c.cfg.Store, c.proposer, c.tidy); err != nil {
+	if err := store.Transact(ctx, c.cfg.Store, c.proposer, c.tidy); err != nil {
 		return time.Time{}, err
 	}
 	c.cfg.Store.View(func(v *store.View) { c.last, c.due = now, c.startCalls(ctx, v) })

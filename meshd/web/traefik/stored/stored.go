@@ -114,7 +114,7 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 	if !l.due {
 		return time.Time{}, nil
 	}
-	err := store.TransactOnce(ctx, l.store, l.proposer, func(tx *store.Tx) error {
+	err := store.Transact(ctx, l.store, l.proposer, func(tx *store.Tx) error {
 		results := Translate(tx.View, nil)
 		for _, s := range tx.Services() {
 			if r, ok := results[s.Spec.Name]; ok && !maps.Equal(r.Labels, s.Active().Labels) {
