@@ -36,22 +36,41 @@ func (n *Node) FirstTerm() bool { return n.readyTerm.Load() == seedTerm+1 }
 
 // readIndex returns the index of the last committed entry. Only the leader can answer.
 func (n *Node) readIndex(ctx context.Context) (uint64, error) {
-	term := n.readyTerm.Load()
-	if term == 0 || term != n.raft.CurrentTerm() {
+	s := n.sequencer.Load()
+	if s == nil || s.term != n.raft.CurrentTerm() {
 		return 0, errNotLeader()
 	}
 	commit := n.raft.CommitIndex()
-	if err := n.await(n.raft.VerifyLeader); err != nil {
-		return 0, classify(err)
-	}
-	if term != n.raft.CurrentTerm() {
-		return 0, errNotLeader()
+	if err := n.verifyLeader(ctx, s); err != nil {
+		return 0, err
 	}
 	index, err := n.lastCommand(commit)
 	if err != nil {
 		return 0, err
 	}
 	return index, n.fsm.wait(ctx, index)
+}
+
+// verifyLeader waits until a quorum has accepted a request that was sent during the call, in the term of s. Raft's VerifyLeader only
+// serves to send heartbeats at once. Its result also counts learners, and answers that were on their way before.
+func (n *Node) verifyLeader(ctx context.Context, s *sequencer) error {
+	round := n.followers.nextRound()
+	for asked := false; ; asked = true {
+		accepted := n.followers.accepted.wait()
+		if others, quorum := n.countVoters(s.term, func(f follower) bool { return f.round >= round }); 1+others >= quorum {
+			return nil
+		}
+		if !asked {
+			n.spawn(func() { n.raft.VerifyLeader() })
+		}
+		select {
+		case <-accepted:
+		case <-s.ended:
+			return errNotLeader()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 }
 
 // lastCommand returns the index of the last entry up to index that changes the store. Raft's own

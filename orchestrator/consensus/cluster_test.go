@@ -32,6 +32,7 @@ type peer struct {
 	vault         *certs.Vault // if nil, an unlocked vault in dir is used
 	faults        func(raft.LogStore) raft.LogStore
 	snapshotBytes int
+	sim           Simulation
 	reserve       int64
 	// down closes the node immediately. stop ends Run, as a daemon does.
 	down, stop func()
@@ -131,7 +132,7 @@ func (c *cluster) start(p *peer) {
 	n, err := Open(Config{
 		Dir: p.dir, Vault: p.vault, NodeID: p.id, Addr: p.addr, Store: p.store, Server: srv, Client: p.client,
 		Fatal: func(err error) { c.t.Error(err) }, Logger: log,
-		wrapLogs: p.faults, snapshotBytes: p.snapshotBytes, Reserve: p.reserve,
+		wrapLogs: p.faults, snapshotBytes: p.snapshotBytes, Reserve: p.reserve, Simulation: p.sim,
 	})
 	noError(c.t, err)
 	p.Node = n

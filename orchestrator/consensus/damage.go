@@ -106,25 +106,6 @@ func checkMeta(path string) error {
 	return nil
 }
 
-// checkLogs reads all log entries.
-func checkLogs(path string, logs raft.LogStore) error {
-	err := recoverPanics(func() error {
-		first, err := logs.FirstIndex()
-		if err != nil {
-			return err
-		}
-		last, err := logs.LastIndex()
-		for i := first; err == nil && i != 0 && i <= last; i++ {
-			err = logs.GetLog(i, &raft.Log{})
-		}
-		return err
-	})
-	if err != nil {
-		return damagedError(path, err)
-	}
-	return nil
-}
-
 // tmpSuffix marks a snapshot that is being written or removed.
 const tmpSuffix = ".tmp"
 

@@ -38,6 +38,8 @@ type disk struct {
 	stable    *stableStore
 	snapshots *sealedSnapshots
 	status    diskStatus
+	// stop ends the waits of insist. If it is nil, errors are returned.
+	stop <-chan struct{}
 
 	// writes is held from the encryption of a value until it is stored, so that data encrypted
 	// with an old key cannot reach a reencrypted log.
@@ -49,6 +51,8 @@ type disk struct {
 	// unchanged is an index below all entries that were stored or deleted since the last
 	// resetUnchanged.
 	unchanged uint64
+	// highest is the highest index that the log has had since it was opened.
+	highest uint64
 	// reserve is Config.Reserve, and short is set while it cannot be allocated.
 	reserve int64
 	short   bool
@@ -71,7 +75,7 @@ func openDisk(cfg Config, logger hclog.Logger, stop <-chan struct{}) (*disk, err
 	}
 	d := &disk{
 		path: filepath.Join(dir, logFile), aead: vault.AEAD(), writes: newMutex(), sim: cfg.Simulation, onStep: cfg.onStep,
-		snapshotBytes: cmp.Or(cfg.snapshotBytes, snapshotBytes), snapshotNeeded: make(chan struct{}, 1),
+		snapshotBytes: cmp.Or(cfg.snapshotBytes, snapshotBytes), snapshotNeeded: make(chan struct{}, 1), reserve: cfg.Reserve, stop: stop,
 	}
 	if d.onStep == nil {
 		d.onStep = func(string) {}
@@ -79,8 +83,8 @@ func openDisk(cfg Config, logger hclog.Logger, stop <-chan struct{}) (*disk, err
 	if err := os.Remove(d.path + newLogSuffix); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("consensus: remove incomplete copy of the log: %w", err)
 	}
-	d.status.path, d.status.log, d.reserve = d.path, cfg.Logger, cfg.Reserve
-	if err := d.openLog(cfg, stop); err != nil {
+	d.status.path, d.status.log, d.status.changed = d.path, cfg.Logger, make(chan struct{}, 1)
+	if err := d.openLog(cfg); err != nil {
 		return nil, err
 	}
 	files, err := raft.NewFileSnapshotStoreWithLogger(dir, keepSnapshots, logger)
@@ -88,14 +92,20 @@ func openDisk(cfg Config, logger hclog.Logger, stop <-chan struct{}) (*disk, err
 		return nil, errors.Join(fmt.Errorf("consensus: open snapshots: %w", err), d.Close())
 	}
 	d.snapshots = &sealedSnapshots{files: files, dir: filepath.Join(dir, "snapshots"), disk: d, writing: newMutex()}
-	if err := checkSnapshots(d.snapshots.dir, d.snapshots); err != nil {
+	if err = checkSnapshots(d.snapshots.dir, d.snapshots); err == nil {
+		err = d.checkLog()
+	}
+	if err == nil {
+		d.highest, err = d.logs.LastIndex()
+	}
+	if err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
 }
 
 // openLog opens the file with log and votes.
-func (d *disk) openLog(cfg Config, stop <-chan struct{}) error {
+func (d *disk) openLog(cfg Config) error {
 	if err := checkMeta(d.path); err != nil {
 		return err
 	}
@@ -113,18 +123,13 @@ func (d *disk) openLog(cfg Config, stop <-chan struct{}) error {
 		return fmt.Errorf("consensus: open %s: %w", d.path, err)
 	}
 	d.file = &logStore{path: d.path, bolt: bolt}
-	d.stable = &stableStore{StableStore: d.file, disk: d, stop: stop}
+	d.stable = &stableStore{StableStore: d.file, disk: d}
 	sealed := &sealedLogs{LogStore: d.file, disk: d}
 	if cfg.wrapLogs != nil {
 		sealed.LogStore = cfg.wrapLogs(d.file)
 	}
-	if err = recoverPanics(d.stable.check); err == nil {
-		err = checkLogs(d.path, sealed)
-	}
-	if err == nil {
-		d.logs = &logCache{LogStore: sealed}
-	}
-	if err != nil {
+	d.logs = &logCache{LogStore: sealed}
+	if err := recoverPanics(d.stable.check); err != nil {
 		return errors.Join(err, d.Close())
 	}
 	return nil
@@ -146,6 +151,8 @@ func (d *disk) Close() error { return d.file.Close() }
 func (d *disk) write(fn func() error) error {
 	d.writes.Lock()
 	defer d.writes.Unlock()
+	defer d.status.measure(time.Now())
+	defer d.status.watch()()
 	if err := cmp.Or(d.sim.beforeWrite(), d.syncReplaced()); err != nil {
 		return err
 	}
@@ -199,23 +206,30 @@ func logAAD(l *raft.Log, field byte) []byte {
 // StoreLog implements raft.LogStore.
 func (s *sealedLogs) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore.
+// StoreLogs implements raft.LogStore. Raft does not undo two things if it fails: it has deleted the entries that these replace but still
+// counts them, and it uses a configuration that it could not store. So those writes wait until the disk is writable.
 func (s *sealedLogs) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	return s.disk.status.record(s.disk.write(func() error {
-		s.disk.recordChange(logs[0].Index)
-		out, err := sealLogs(s.disk.aead, logs)
+	d := s.disk
+	store := func() error {
+		d.recordChange(logs[0].Index)
+		out, err := sealLogs(d.aead, logs)
 		if err != nil {
 			return err
 		}
 		if err := s.LogStore.StoreLogs(out); err != nil {
 			return err
 		}
-		s.disk.countBytes(logs)
+		d.highest = max(d.highest, logs[len(logs)-1].Index)
+		d.countBytes(logs)
 		return nil
-	}))
+	}
+	if logs[0].Index <= d.highest || logs[0].Type == raft.LogConfiguration {
+		return d.insist(store)
+	}
+	return d.status.record(d.write(store))
 }
 
 // DeleteRange implements raft.LogStore.

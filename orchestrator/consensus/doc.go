@@ -12,6 +12,9 @@
 // of recent proposals by ID, as part of the replicated state, and applies each ID only once. So
 // proposals are retried until their context ends.
 //
+// Transactions are serializable: the leader appends a batch only if nothing that its transaction has read has been written since
+// (sequencer.go).
+//
 // Reads: Barrier gets a read index from the leader. The leader takes its commit index, confirms
 // with a round of heartbeats that it is still the leader, and answers. The caller waits until its
 // own store has reached that index. A new leader first commits a barrier entry of its own term,
@@ -26,7 +29,8 @@
 // are in a certs.Vault. When it has a new key, Reencrypt replaces all data encrypted with the old
 // one while raft keeps running (reencrypt.go). Open reads all data, because raft and bbolt
 // silently fall back to older data if the newest is damaged (damage.go). A manager whose disk is
-// not writable waits until it is (stable.go).
+// not writable, or hangs, leaves the work to the others and waits (health.go). DESIGN.md lists the faults of hashicorp/raft, and their
+// remedies.
 //
 // Timing: a follower starts an election after 600 to 1200 ms without heartbeats, so there is a
 // new leader about one second after the old one fails. The leader sends ten heartbeats per 600
@@ -38,7 +42,7 @@
 //	GOROUTINE     OWNS                          ENDS WITH
 //	raft's own    log, term, FSM calls          Close
 //	Node.receive  requests of peers to raft     Close
-//	Node.watch    readyTerm, subscriptions      Close
+//	Node.watch    the term, subscriptions       Close
 //	Node.observe  the set of unreachable peers  Close
 //	Node.compact  snapshots of a large log      Close
 //	Node.spawn    one call to the leader        Close waits

@@ -45,7 +45,11 @@ type outcome struct {
 	Text string `json:",omitempty"`
 }
 
-const codeOther = "refused"
+const (
+	codeOther = "refused"
+	// codeStale is never in the log. The leader has not appended the batch; see sequencer.
+	codeStale = "stale"
+)
 
 // sentinels maps codes in the log to errors of the store. The codes must not change.
 func sentinels() map[string]error {

@@ -9,6 +9,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/hashicorp/raft"
 
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -33,36 +34,55 @@ func (n *Node) Electing() bool {
 	return silence > leaderLate && silence < electionTime
 }
 
-// watch handles raft's notifications about this node's leadership.
+// watch follows this node's leadership and the state of its disk.
 func (n *Node) watch() {
+	defer n.endTerm()
+	var retry <-chan time.Time
 	for {
 		select {
 		case <-n.stop:
-			n.readyTerm.Store(0)
-			n.subs.set(false)
 			return
-		case lead := <-n.notify:
-			n.readyTerm.Store(0)
-			n.subs.set(false)
-			if lead {
-				n.confirmLeadership()
-			}
+		case <-n.notify:
+			n.endTerm()
+		case <-n.disk.status.changed:
+			n.avoidSlowDisk()
+		case <-retry:
+		}
+		retry = nil
+		switch {
+		case !n.IsLeader():
+			n.endTerm()
+		case n.readyTerm.Load() == 0 && !n.beginTerm():
+			retry = time.After(retryDelays().Max)
 		}
 	}
 }
 
-// confirmLeadership waits until everything that earlier leaders committed has been applied here.
-// It fails if leadership is lost again. Another notification follows in that case.
-func (n *Node) confirmLeadership() {
+// beginTerm waits until everything that earlier leaders committed has been applied here, and reports whether that has succeeded. After a
+// failure this node may still be the leader.
+func (n *Node) beginTerm() bool {
 	n.peers.reset()
 	term := n.raft.CurrentTerm()
-	if err := n.await(func() raft.Future { return n.raft.Barrier(0) }); err != nil {
-		n.cfg.Logger.Info("lost leadership before taking over", "error", err)
-		return
+	if err := n.await(context.Background(), func() error { return n.raft.Barrier(stallTime).Error() }); err != nil {
+		n.cfg.Logger.Debug("cannot take over as leader", "error", err)
+		return false
 	}
+	if len(n.notify) > 0 { // watch would end the term at once
+		return false
+	}
+	n.cfg.Store.View(func(v *store.View) { n.sequencer.Store(newSequencer(term, v.Index())) })
 	n.readyTerm.Store(term)
 	n.cfg.Logger.Info("became leader", "term", term)
 	n.subs.set(true)
+	return true
+}
+
+func (n *Node) endTerm() {
+	n.readyTerm.Store(0)
+	if s := n.sequencer.Swap(nil); s != nil {
+		close(s.ended)
+	}
+	n.subs.set(false)
 }
 
 // subscriptions sends the latest value to all subscribers.
@@ -145,6 +165,9 @@ func (n *Node) observe() {
 				n.peers.set(string(d.PeerID), true)
 			case raft.LeaderObservation:
 				n.leaderChanged.notify()
+				if d.LeaderID != "" {
+					n.setElectionTimeout(electionTimeout)
+				}
 			case raft.PeerObservation:
 				n.peers.set(string(d.Peer.ID), true)
 			case raft.RaftState:

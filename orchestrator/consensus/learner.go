@@ -23,12 +23,15 @@ const (
 	catchUpTimeout = 5 * time.Second
 )
 
-type progressReply struct{ LastIndex uint64 }
+type progressReply struct {
+	LastIndex uint64
+	DiskFails bool `json:",omitempty"`
+}
 
 // registerProgress handles requests for the last index of this manager's log.
 func (n *Node) registerProgress() {
 	n.cfg.Server.Handle(pathProgress, func(w http.ResponseWriter, _ *http.Request) {
-		rpc.Reply(w, progressReply{n.raft.LastIndex()})
+		rpc.Reply(w, progressReply{n.raft.LastIndex(), n.Trouble() != nil})
 	}, certs.RoleManager)
 }
 
@@ -64,5 +67,5 @@ func (n *Node) caughtUp(ctx context.Context, addr string) bool {
 	commit := n.raft.CommitIndex()
 	var p progressReply
 	err := n.cfg.Client.Call(ctx, addr, pathProgress, nil, &p)
-	return err == nil && p.LastIndex+maxLearnerLag >= commit
+	return err == nil && !p.DiskFails && p.LastIndex+maxLearnerLag >= commit
 }

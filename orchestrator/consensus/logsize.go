@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"errors"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -43,12 +42,12 @@ func (n *Node) compact() {
 			return
 		case <-n.disk.snapshotNeeded:
 		}
-		usual := n.raft.ReloadableConfig()
-		short := usual
-		short.TrailingLogs = keepLargeLogs
-		if err := errors.Join(n.raft.ReloadConfig(short), n.Snapshot(), n.raft.ReloadConfig(usual)); err != nil {
+		var usual uint64
+		n.reconfigure(func(c *raft.ReloadableConfig) { usual, c.TrailingLogs = c.TrailingLogs, keepLargeLogs })
+		if err := n.Snapshot(); err != nil {
 			n.cfg.Logger.Info("cannot compact the raft log, will retry after the next snapshot", "error", err)
 		}
+		n.reconfigure(func(c *raft.ReloadableConfig) { c.TrailingLogs = usual })
 	}
 }
 

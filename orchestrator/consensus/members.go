@@ -112,11 +112,11 @@ func (n *Node) respondsElsewhere(ctx context.Context, m Member, addr string) boo
 
 // addServer changes the configuration with raft's AddVoter or AddNonvoter.
 func (n *Node) addServer(add func(raft.ServerID, raft.ServerAddress, uint64, time.Duration) raft.IndexFuture, id, addr string) error {
-	return classify(n.await(func() raft.Future { return add(raft.ServerID(id), raft.ServerAddress(addr), 0, changeTimeout) }))
+	return n.await(context.Background(), func() error { return add(raft.ServerID(id), raft.ServerAddress(addr), 0, changeTimeout).Error() })
 }
 
 func (n *Node) removeServer(id string) error {
-	return classify(n.await(func() raft.Future { return n.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout) }))
+	return n.await(context.Background(), func() error { return n.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout).Error() })
 }
 
 // probe checks that the manager with this ID answers at its address.
@@ -167,28 +167,15 @@ const announceTimeout = leaseTimeout / 2
 // announceCommits waits until a quorum knows what is committed now. Followers learn that with the next entry, and raft may send none
 // to a member that it removes. One of two managers would then never apply its own demotion, without which it keeps its log.
 func (n *Node) announceCommits() {
-	last, until := n.raft.LastIndex(), time.Now().Add(announceTimeout)
+	last, began := n.raft.LastIndex(), time.Now()
 	n.raft.Barrier(announceTimeout)
-	for poll := time.Tick(time.Millisecond); n.raft.CommitIndex() <= last && time.Now().Before(until); <-poll {
-	}
-}
-
-// TransferLeadership transfers leadership to the most up-to-date voter.
-func (n *Node) TransferLeadership(ctx context.Context) error {
-	return n.onLeader(ctx, pathTransfer, nil, nil, func(context.Context) error { return n.transfer() })
-}
-
-func (n *Node) transfer() error {
-	if err := n.transferNow(); err != nil {
-		return permanentError("leadership transfer failed: %v", err)
-	}
-	return nil
+	poll(announceTimeout-time.Since(began), func() bool { return n.raft.CommitIndex() > last })
 }
 
 // Rest describes the voters that remain without a certain manager.
 type Rest struct {
 	Voters int
-	// Silent lists the IDs of voters that do not answer.
+	// Silent lists the IDs of voters that do not answer, or cannot write to their disks.
 	Silent []string
 }
 
@@ -213,9 +200,17 @@ func (n *Node) without(ctx context.Context, id string) Rest {
 	voters := n.voters(id)
 	out := Rest{Voters: len(voters)}
 	others := slices.DeleteFunc(voters, func(m Member) bool { return m.ID == n.cfg.NodeID })
-	probe := func(ctx context.Context, m Member) (any, error) { return nil, n.probe(ctx, m.ID, m.Addr) }
-	rpc.AskAll(ctx, others, rpc.Fanout{Total: probeTimeout}, probe, func(i int, _ any, err error) {
-		if err != nil {
+	if len(others) < out.Voters && n.Trouble() != nil {
+		out.Silent = append(out.Silent, n.cfg.NodeID)
+	}
+	probe := func(ctx context.Context, m Member) (p progressReply, err error) {
+		if err = n.probe(ctx, m.ID, m.Addr); err == nil {
+			_ = n.cfg.Client.Call(ctx, m.Addr, pathProgress, nil, &p) // it refuses a manager that was demoted
+		}
+		return p, err
+	}
+	rpc.AskAll(ctx, others, rpc.Fanout{Total: probeTimeout}, probe, func(i int, p progressReply, err error) {
+		if err != nil || p.DiskFails {
 			out.Silent = append(out.Silent, others[i].ID)
 		}
 	})

@@ -92,20 +92,23 @@ type Node struct {
 	notify    chan bool             // leadership of this node
 	observed  chan raft.Observation // events of peers
 
-	readyTerm     atomic.Uint64 // term in which this node leads and has applied all earlier entries, or 0
+	readyTerm     atomic.Uint64             // term in which this node leads and has applied all earlier entries, or 0
+	sequencer     atomic.Pointer[sequencer] // that of readyTerm, or nil
 	subs          subscriptions
+	followers     followers
 	peers         peerSet
 	leaderChanged broadcast
 	commitTimes   *histogram.Histogram
 
-	stop       chan struct{} // closed by Close
-	removed    chan struct{} // closed when raft has shut down by itself
-	once       sync.Once
-	workers    sync.WaitGroup // receive, watch, observe, compact
-	transferMu sync.Mutex     // held during a leadership transfer
-	callsMu    sync.Mutex     // makes sure that no call or request begins after stop is closed
-	calls      sync.WaitGroup // of spawn
-	requests   sync.WaitGroup // of await
+	stop         chan struct{} // closed by Close
+	removed      chan struct{} // closed when raft has shut down by itself
+	once         sync.Once
+	workers      sync.WaitGroup // receive, watch, observe, compact
+	transferring mutex          // held during a leadership transfer
+	confMu       sync.Mutex     // held during reconfigure
+	callsMu      sync.Mutex     // makes sure that no call or request begins after stop is closed
+	calls        sync.WaitGroup // of spawn
+	requests     sync.WaitGroup // of await
 }
 
 // Open starts raft from the data on disk and handles calls of other managers.
@@ -125,7 +128,9 @@ func Open(cfg Config) (*Node, error) {
 		stop:     stop,
 		removed:  make(chan struct{}),
 
-		commitTimes: newCommitTimes(),
+		commitTimes:  newCommitTimes(),
+		followers:    followers{byID: map[string]follower{}},
+		transferring: newMutex(),
 	}
 	n.fsm = newFSM(cfg.Store, cfg.Fatal, n.stop)
 	n.conf = raftConfig(cfg)
@@ -142,7 +147,7 @@ func Open(cfg Config) (*Node, error) {
 		Timeout:         transportTimeout,
 		Logger:          n.conf.Logger,
 	})
-	in := inbox{redirector{voteRetrier{n.transport}, &n.stream.redirects}, make(chan raft.RPC)}
+	in := inbox{outbox{redirector{voteRetrier{n.transport}, &n.stream.redirects}, n}, make(chan raft.RPC), make(chan raft.RPC, 1)}
 	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, in)
 	if err == nil {
 		n.stream.open(n.raft)
@@ -152,6 +157,7 @@ func Open(cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("consensus: open %s: %w", cfg.Dir, err)
 	}
 	n.raft.RegisterObserver(raft.NewObserver(n.observed, false, isRelevant))
+	n.transport.SetHeartbeatHandler(func(request raft.RPC) { n.receiveHeartbeat(in, request) })
 	n.workers.Go(func() { n.receive(in) })
 	n.workers.Go(n.watch)
 	n.workers.Go(n.observe)
@@ -171,6 +177,17 @@ func raftConfig(cfg Config) *raft.Config {
 	c.Logger = newRaftLogger(cfg.Logger)
 	c.NoLegacyTelemetry = true
 	return c
+}
+
+// reconfigure changes settings of the running raft.
+func (n *Node) reconfigure(change func(*raft.ReloadableConfig)) {
+	n.confMu.Lock()
+	defer n.confMu.Unlock()
+	c := n.raft.ReloadableConfig()
+	change(&c)
+	if err := n.raft.ReloadConfig(c); err != nil {
+		n.cfg.Logger.Error("raft refused a setting", "error", err)
+	}
 }
 
 // Bootstrap makes this node the only voter of a new cluster.
@@ -199,35 +216,25 @@ func (n *Node) Run(ctx context.Context) error {
 	return errors.Join(err, n.Close())
 }
 
-// transferBeforeStop transfers leadership if there are other members. It takes at most an
-// election timeout.
-func (n *Node) transferBeforeStop() {
-	if !n.IsLeader() || len(n.Members()) < 2 {
-		return
+// await makes a request of raft and waits for the answer, but not beyond the end of ctx or a stall of the disk. The request goes on then.
+// Raft never answers the requests that are in its queues when it shuts down, so Close lets them end first. That takes at most
+// leaseTimeout, after which a leader without connections steps down.
+func (n *Node) await(ctx context.Context, request func() error) error {
+	if n.disk.status.isStalled() {
+		return errNotLeader()
 	}
-	if err := n.transferNow(); err != nil {
-		n.cfg.Logger.Info("leadership transfer before shutdown failed", "error", err)
+	done := make(chan error, 1)
+	if !n.ifOpen(func() { n.requests.Go(func() { done <- request() }) }) {
+		return errStopped()
 	}
-}
-
-// transferNow transfers leadership. Calls are serialized, because raft rejects a second transfer.
-func (n *Node) transferNow() error {
-	n.transferMu.Lock()
-	defer n.transferMu.Unlock()
-	if !n.IsLeader() {
-		return raft.ErrNotLeader
+	select {
+	case err := <-done:
+		return classify(err)
+	case <-n.disk.status.stall():
+		return rpc.Errorf(errdefs.ErrAborted, "this manager's disk hangs")
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	return n.await(n.raft.LeadershipTransfer)
-}
-
-// await makes a request of raft and waits for the answer. Raft never answers the requests that are in its queues when it shuts down,
-// so Close lets them end first. That takes at most leaseTimeout, after which a leader without connections steps down.
-func (n *Node) await(request func() raft.Future) error {
-	if !n.ifOpen(func() { n.requests.Add(1) }) {
-		return raft.ErrRaftShutdown
-	}
-	defer n.requests.Done()
-	return request().Error()
 }
 
 // spawn runs fn in a goroutine that Close waits for. It returns false if the node is closed.
@@ -269,6 +276,9 @@ func (n *Node) Close() error {
 
 // Leader returns the leader's node ID and address, or empty strings if there is no known leader.
 func (n *Node) Leader() (nodeID, addr string) {
+	if n.sidelined() {
+		return "", ""
+	}
 	a, id := n.raft.LeaderWithID()
 	return string(id), string(a)
 }
@@ -278,11 +288,14 @@ func (n *Node) Leaderless() time.Duration {
 	if id, _ := n.Leader(); id != "" {
 		return 0
 	}
+	if since, err := n.disk.status.trouble(); err != nil { // heartbeats may still arrive
+		return max(time.Since(since), 1)
+	}
 	return time.Since(cmp.Or(n.raft.LastContact(), n.opened)) // a leader that steps down sets the contact too
 }
 
 // IsLeader reports whether this node is the leader.
-func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader }
+func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.sidelined() }
 
 // Snapshot takes a snapshot now. It returns nil if there is nothing new to store.
 func (n *Node) Snapshot() error {

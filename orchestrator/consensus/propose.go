@@ -51,7 +51,7 @@ func (n *Node) Propose(ctx context.Context, b store.Batch) (uint64, error) {
 	defer cancel()
 	applied := n.fsm.register(id)
 	defer n.fsm.unregister(id)
-	p := proposal{node: n, entry: entry, applied: applied}
+	p := proposal{node: n, request: proposeRequest{entry, b.Footprint}, applied: applied}
 	return p.run(ctx)
 }
 
@@ -75,11 +75,32 @@ func (p termProposer) Propose(ctx context.Context, b store.Batch) (uint64, error
 	if now := p.node.readyTerm.Load(); now == 0 || now != p.term {
 		return 0, errNotLeader()
 	}
-	o, err := p.node.apply(ctx, entry)
+	o, err := p.node.apply(ctx, proposeRequest{entry, b.Footprint})
 	if err != nil {
 		return 0, err
 	}
+	return p.node.result(o, b.Footprint)
+}
+
+// result returns the outcome of a batch with this footprint as the results of Propose.
+func (n *Node) result(o outcome, f *store.Footprint) (uint64, error) {
+	if o.Code == codeStale {
+		return o.Index, &store.StaleError{Release: func() { n.release(f.Transaction) }}
+	}
 	return o.result()
+}
+
+// release gives up the place that the leader holds for a transaction. It does not wait, since the place also expires.
+func (n *Node) release(transaction uint64) {
+	if s := n.sequencer.Load(); s != nil {
+		s.release(transaction)
+		return
+	}
+	n.spawn(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = n.callLeader(ctx, pathRelease, transaction, nil)
+	})
 }
 
 func newEntry(b store.Batch) (id proposalID, entry []byte, err error) {
@@ -97,7 +118,7 @@ func newEntry(b store.Batch) (id proposalID, entry []byte, err error) {
 // proposal is a call of Propose in progress.
 type proposal struct {
 	node    *Node
-	entry   []byte
+	request proposeRequest
 	applied <-chan outcome
 	// sent is set if a leader may have appended the entry.
 	sent bool
@@ -109,7 +130,7 @@ func (p *proposal) run(ctx context.Context) (uint64, error) {
 		changed := p.node.leaderChanged.wait()
 		o, err := p.try(ctx)
 		if err == nil {
-			return o.result()
+			return p.node.result(o, p.request.Footprint)
 		}
 		if !retryable(err) && ctx.Err() == nil {
 			return 0, err
@@ -138,7 +159,7 @@ func (p *proposal) try(ctx context.Context) (outcome, error) {
 	tctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if !p.node.spawn(func() {
-		o, err := p.node.submit(tctx, p.entry)
+		o, err := p.node.submit(tctx, p.request)
 		got <- answer{o, err}
 	}) {
 		return outcome{}, errStopped()
@@ -154,41 +175,75 @@ func (p *proposal) try(ctx context.Context) (outcome, error) {
 			p.sent = p.sent || !notAppended(a.err)
 			return outcome{}, a.err
 		}
-		// The entry may be part of a snapshot. Then only the leader knows its outcome.
-		p.sent = true
-		return a.outcome, p.node.fsm.wait(ctx, a.outcome.Index)
+		return p.catchUp(ctx, a.outcome)
+	}
+}
+
+// catchUp waits until this node has the state of the leader's answer. The entry may be part of a snapshot, and then only the leader
+// knows its outcome. An entry that was sent twice is stale the second time, and has the outcome of the first.
+func (p *proposal) catchUp(ctx context.Context, answer outcome) (outcome, error) {
+	p.sent = p.sent || answer.Code != codeStale
+	err := p.node.fsm.wait(ctx, answer.Index)
+	select {
+	case o := <-p.applied:
+		return o, nil
+	default:
+		return answer, err
 	}
 }
 
 // submit appends an entry through the leader, which may be this node.
-func (n *Node) submit(ctx context.Context, entry []byte) (outcome, error) {
+func (n *Node) submit(ctx context.Context, in proposeRequest) (outcome, error) {
 	if n.IsLeader() {
-		return n.apply(ctx, entry)
+		return n.apply(ctx, in)
 	}
 	var o outcome
-	err := n.callLeader(ctx, pathPropose, proposeRequest{Entry: entry}, &o)
+	err := n.callLeader(ctx, pathPropose, in, &o)
 	return o, err
 }
 
-// apply appends an entry as the leader. It rejects an entry that cannot be decoded, because that would halt every replica.
-func (n *Node) apply(ctx context.Context, entry []byte) (outcome, error) {
+// apply appends an entry as the leader, if its footprint allows that.
+func (n *Node) apply(ctx context.Context, in proposeRequest) (outcome, error) {
+	s := n.sequencer.Load()
+	if s == nil {
+		return outcome{}, errNotLeader()
+	}
+	appendEntry := func() (outcome, error) { return n.appendEntry(ctx, s, in.Entry) }
+	var o outcome
+	err := n.await(ctx, func() (err error) {
+		if in.Footprint == nil {
+			o, err = appendEntry()
+		} else {
+			o, err = s.run(ctx, in.Footprint, appendEntry)
+		}
+		return err
+	})
+	if err != nil {
+		return outcome{}, err
+	}
+	return o, nil
+}
+
+// appendEntry appends an entry in the term of s, and waits until it is applied. It rejects an entry that cannot be decoded, because that would
+// halt every replica.
+func (n *Node) appendEntry(ctx context.Context, s *sequencer, entry []byte) (outcome, error) {
 	forget, err := n.fsm.propose(entry)
 	if err != nil {
 		return outcome{}, fmt.Errorf("the change cannot be stored: %w", err)
 	}
 	defer forget()
+	n.transferring.wait()
+	if n.sequencer.Load() != s || n.raft.CurrentTerm() != s.term {
+		return outcome{}, errNotLeader()
+	}
 	timeout := defaultTimeout
 	if d, ok := ctx.Deadline(); ok {
 		timeout = max(time.Until(d), time.Millisecond)
 	}
 	began := time.Now()
-	var f raft.ApplyFuture
-	err = n.await(func() raft.Future {
-		f = n.raft.Apply(entry, timeout)
-		return f
-	})
-	if err != nil {
-		if err = classify(err); !retryable(err) {
+	f := n.raft.Apply(entry, timeout)
+	if err := classify(f.Error()); err != nil {
+		if !retryable(err) {
 			// The log was not written, or the outcome is unknown. Another manager will become
 			// leader soon.
 			err = rpc.Errorf(errdefs.ErrAborted, "%v", err)
@@ -206,8 +261,7 @@ func (n *Node) apply(ctx context.Context, entry []byte) (outcome, error) {
 // classify converts an error of raft to one with an error class for callers.
 func classify(err error) error {
 	switch {
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress),
-		errors.Is(err, raft.ErrEnqueueTimeout):
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout):
 		return errNotLeader()
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrAbortedByRestore):
 		return rpc.Errorf(errdefs.ErrAborted, "this manager lost leadership")

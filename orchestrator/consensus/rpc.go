@@ -5,12 +5,14 @@ import (
 	"net/http"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Paths of the calls between managers. Only the leader handles them, except pathProgress.
 const (
 	pathPropose   = "/v1/propose"
+	pathRelease   = "/v1/propose/release"
 	pathBarrier   = "/v1/barrier"
 	pathAdd       = "/v1/member/add"
 	pathRemove    = "/v1/member/remove"
@@ -20,7 +22,10 @@ const (
 	pathReachable = "/v1/member/reachable"
 )
 
-type proposeRequest struct{ Entry []byte }
+type proposeRequest struct {
+	Entry     []byte
+	Footprint *store.Footprint `json:",omitempty"`
+}
 
 type barrierReply struct{ Index uint64 }
 
@@ -35,7 +40,11 @@ func (n *Node) register() {
 	n.registerProgress()
 	n.cfg.Server.Handle(pathAddr, func(w http.ResponseWriter, _ *http.Request) { rpc.Reply(w, n.cfg.Addr) }, certs.RoleManager)
 	n.handle(pathPropose, rpc.Handler(func(ctx context.Context, in proposeRequest) (any, error) {
-		return n.apply(ctx, in.Entry)
+		return n.apply(ctx, in)
+	}))
+	n.handle(pathRelease, rpc.Handler(func(_ context.Context, transaction uint64) (any, error) {
+		n.release(transaction)
+		return nil, nil
 	}))
 	n.handle(pathBarrier, rpc.RawHandler(func(r *http.Request) (any, error) {
 		index, err := n.readIndex(r.Context())

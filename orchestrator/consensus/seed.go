@@ -62,5 +62,5 @@ func seed(cfg Config, d *disk) error {
 	if err := written.Persist(sink); err != nil {
 		return err
 	}
-	return d.stable.SetUint64([]byte(stableKeys()[0]), seedTerm)
+	return d.stable.SetUint64([]byte(keyTerm), seedTerm)
 }

@@ -45,6 +45,7 @@ func (s *sealedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c r
 		s.writing.Unlock()
 		return nil, err
 	}
+	sink.stored = func() error { return s.disk.dropReplaced(index, term) }
 	sink.done = sync.OnceFunc(s.writing.Unlock)
 	return sink, nil
 }
@@ -68,7 +69,7 @@ func (s *sealedSnapshots) create(v raft.SnapshotVersion, index, term uint64, c r
 		sink.Cancel() // the first error is the cause
 		return nil, err
 	}
-	return &sealedSink{SnapshotSink: sink, w: w, done: func() {}}, nil
+	return &sealedSink{SnapshotSink: sink, w: w, stored: func() error { return nil }, done: func() {}}, nil
 }
 
 // List implements raft.SnapshotStore.
@@ -100,8 +101,9 @@ func plainSize(sealed int64) int64 {
 type sealedSink struct {
 	raft.SnapshotSink
 	w *sealWriter
-	// done is called when the snapshot is complete or cancelled. It may be called more than once.
-	done func()
+	// stored is called when the snapshot is on disk, and done when it is complete or cancelled. Both may be called more than once.
+	stored func() error
+	done   func()
 }
 
 func (s *sealedSink) Write(p []byte) (int, error) { return s.w.Write(p) }
@@ -111,7 +113,10 @@ func (s *sealedSink) Close() error {
 	if err := s.w.finish(); err != nil {
 		return errors.Join(err, s.SnapshotSink.Cancel())
 	}
-	return s.SnapshotSink.Close()
+	if err := s.SnapshotSink.Close(); err != nil {
+		return err
+	}
+	return s.stored()
 }
 
 func (s *sealedSink) Cancel() error {

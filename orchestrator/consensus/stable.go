@@ -5,10 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"log/slog"
-	"runtime"
-	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 	boltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -16,53 +12,19 @@ import (
 	"github.com/meshd/meshd/certs"
 )
 
-// diskStatus records whether raft can write to the disk. A successful write resets the error. A
-// leader that cannot write steps down, and another manager takes over.
-type diskStatus struct {
-	path string
-	log  *slog.Logger
-
-	mu  sync.Mutex
-	err error
-}
-
-// record stores the result of a write and returns it.
-func (t *diskStatus) record(err error) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	switch {
-	case err != nil && t.err == nil:
-		t.log.Error("disk not writable, this manager pauses until it is", "file", t.path, "error", err)
-	case err == nil && t.err != nil:
-		t.log.Info("disk writable again", "file", t.path)
-	}
-	t.err = err
-	return err
-}
-
-func (t *diskStatus) error() error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.err == nil {
-		return nil
-	}
-	return fmt.Errorf("this manager cannot write to %s: %w", t.path, t.err)
-}
-
-// Trouble returns the reason why this manager cannot write to its disk, or nil if it can.
-func (n *Node) Trouble() error { return n.disk.status.error() }
-
 // stableStore stores raft's term and vote. They are encrypted like log entries, because bbolt
 // does not detect changed bits, and a manager with a wrong vote could vote twice.
 type stableStore struct {
 	raft.StableStore
 	disk *disk
-	// stop ends the wait for the disk. If it is nil, errors are returned.
-	stop <-chan struct{}
+	// voteTerm is the term of a vote whose candidate raft has yet to set.
+	voteTerm []byte
 }
 
-// stableKeys returns the keys of the values that raft stores.
-func stableKeys() []string { return []string{"CurrentTerm", "LastVoteTerm", "LastVoteCand"} }
+// The keys of the values that raft stores.
+const keyTerm, keyVoteTerm, keyCandidate = "CurrentTerm", "LastVoteTerm", "LastVoteCand"
+
+func stableKeys() []string { return []string{keyTerm, keyVoteTerm, keyCandidate} }
 
 // sealStable encrypts and stores a value.
 func sealStable(aead cipher.AEAD, to raft.StableStore, key, value []byte) error {
@@ -88,24 +50,25 @@ func (s *stableStore) Get(key []byte) ([]byte, error) {
 	return value, nil
 }
 
-// Set implements raft.StableStore. Raft panics if its term cannot be stored, so Set waits until
-// the disk is writable. Until then, this manager does not vote, follow or lead. The others
-// continue without it.
+// Set implements raft.StableStore. It waits until the disk is writable, because raft panics if its term cannot be stored.
+//
+// Raft sets the term of a vote, and then the candidate. After a crash in between, it would grant the previous candidate a vote in the
+// new term without comparing their logs. So the term is written last.
 func (s *stableStore) Set(key, value []byte) error {
-	const retryDisk = 500 * time.Millisecond
-	for {
-		err := s.disk.write(func() error { return sealStable(s.disk.aead, s.StableStore, key, value) })
-		if s.disk.status.record(err) == nil || s.stop == nil {
-			return err
-		}
-		select {
-		case <-time.After(retryDisk):
-		case <-s.stop:
-			// Returning would let raft continue with a value that is not stored, or panic. Raft's
-			// deferred functions run, so the goroutine ends cleanly.
-			runtime.Goexit()
-		}
+	if string(key) == keyVoteTerm {
+		s.voteTerm = value
+		return nil
 	}
+	if err := s.store(key, value); err != nil || string(key) != keyCandidate || s.voteTerm == nil {
+		return err
+	}
+	term := s.voteTerm
+	s.voteTerm = nil
+	return s.store([]byte(keyVoteTerm), term)
+}
+
+func (s *stableStore) store(key, value []byte) error {
+	return s.disk.insist(func() error { return sealStable(s.disk.aead, s.StableStore, key, value) })
 }
 
 // GetUint64 implements raft.StableStore.
