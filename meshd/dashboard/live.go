@@ -21,6 +21,8 @@ type Source interface {
 	Store() *store.Store
 	// Leader returns the raft leader, or empty strings if there is none.
 	Leader() (nodeID, addr string)
+	// Trouble returns why this manager cannot write to its disk, or nil if it can.
+	Trouble() error
 }
 
 // feedKey contains the store, because a node gets a new one when it joins another cluster.

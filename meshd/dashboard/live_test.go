@@ -27,6 +27,8 @@ type source struct {
 
 func (s *source) Store() *store.Store { return s.store }
 
+func (*source) Trouble() error { return nil }
+
 func (s *source) Leader() (string, string) {
 	if s.leaderless.Load() {
 		return "", ""

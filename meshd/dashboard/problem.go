@@ -13,7 +13,7 @@ import (
 // readProblems adds the list of problems to out, and nil for what has left it.
 func (f *feed) readProblems(out map[string]json.RawMessage, hasLeader bool) {
 	var list report.Problems
-	f.from.Store().View(func(v *store.View) { list = problems.Show(v, hasLeader, "") })
+	f.from.Store().View(func(v *store.View) { list = problems.Show(v, hasLeader, f.from.Trouble(), "") })
 	for k := range f.problems {
 		out[k] = nil
 	}

@@ -25,7 +25,7 @@ func (m *Membership) Observe() observe.Member {
 		if stats.Leading {
 			cluster := n.Manager.ClusterStats()
 			out.Cluster = &cluster
-			n.Manager.Store().View(func(v *store.View) { out.Problems = problems.Show(v, true, "") })
+			n.Manager.Store().View(func(v *store.View) { out.Problems = problems.Show(v, true, n.Manager.Trouble(), "") })
 		}
 		ctx, cancel := context.WithTimeout(m.ctx, observeTimeout)
 		defer cancel()

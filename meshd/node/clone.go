@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -13,6 +14,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/manager"
+	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -131,10 +133,15 @@ func (n *Node) notingClones(next http.Handler) http.Handler {
 	})
 }
 
-// Conditions returns what is wrong with the identity and the address of this node.
+// Conditions returns what is wrong with the identity and the address of this node, and with the disk of its manager.
 func (n *Node) Conditions(ctx context.Context) (out []store.Condition) {
 	if instead, lost := n.LostAddress(ctx); lost {
 		out = append(out, store.Condition{Type: store.AddressLost, Name: instead.String()})
+	}
+	if n.Manager != nil {
+		if disk, fails := errors.AsType[*consensus.DiskError](n.Manager.Trouble()); fails {
+			out = append(out, disk.Condition())
+		}
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

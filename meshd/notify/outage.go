@@ -3,6 +3,7 @@ package notify
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -181,11 +182,14 @@ func (s *ownStore) set(ctx context.Context, channels []*store.Channel, outage *s
 	})
 }
 
-// Propose implements store.Proposer. It succeeds without the file, since a full disk may be the cause of the outage.
+// Propose implements store.Proposer. It succeeds without the file, since a disk that is full or hangs may be the cause of the outage.
 func (s *ownStore) Propose(ctx context.Context, b store.Batch) (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	index, err := s.store.Local().Propose(ctx, b)
+	if errors.Is(s.cfg.Raft.Trouble(), consensus.ErrStalled) {
+		return index, err
+	}
 	state := map[string]store.Channel{} // without the URLs
 	for _, ch := range channelsOf(s.store) {
 		state[ch.ID] = store.Channel{Notices: ch.Notices, Sent: ch.Sent, Attempts: ch.Attempts, Next: ch.Next}

@@ -2,18 +2,22 @@ package problems
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"time"
+
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/problems/catalog"
 	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Show returns the list as all views show it, or the part that affects a stack if that is not empty. It adds an entry if this manager
-// cannot know all problems.
-func Show(v *store.View, hasLeader bool, stack string) report.Problems {
+// cannot know all problems, and one if it has trouble with its disk (consensus.Node.Trouble).
+func Show(v *store.View, hasLeader bool, trouble error, stack string) report.Problems {
 	out, now := report.Problems{}, time.Now()
 	if v.Cluster() != nil { // a manager that has restarted without a quorum has not applied its log
 		for _, p := range Current(v.Whole(), now) {
@@ -27,6 +31,11 @@ func Show(v *store.View, hasLeader bool, stack string) report.Problems {
 				out = append(out, shown(v.Whole(), p, now))
 			}
 		}
+	}
+	if disk, fails := errors.AsType[*consensus.DiskError](trouble); fails {
+		p := judge.Unwritable(cmp.Or(v.Whole().Node(disk.NodeID), &store.Node{Node: swarm.Node{ID: disk.NodeID}}), disk.Condition())
+		out = slices.DeleteFunc(out, func(stored report.OpenProblem) bool { return stored.ID == p.ID })
+		out = slices.Insert(out, 0, shown(v, p, now))
 	}
 	own := func(severity store.Severity, check, reason, cause, advice string) report.OpenProblem {
 		return shown(v, &store.Problem{

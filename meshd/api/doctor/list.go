@@ -40,7 +40,7 @@ func (h *Handlers) clusterFindings(ctx context.Context, c member.Control, nodes 
 	hasLeader := leader != "" && member.Barrier(ctx, c) == nil
 	var l list
 	var level store.Level
-	c.Store().View(func(v *store.View) { l, level = list(problems.Show(v, hasLeader, "")), v.Level() })
+	c.Store().View(func(v *store.View) { l, level = list(problems.Show(v, hasLeader, c.Trouble(), "")), v.Level() })
 	l = slices.DeleteFunc(l, func(p report.OpenProblem) bool { // the node has just repeated that check, and has the advice
 		return p.Reason == string(store.MachineFault) && p.SilencedUntil.IsZero()
 	})

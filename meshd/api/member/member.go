@@ -73,6 +73,8 @@ type Control interface {
 	Leader() (nodeID, addr string)
 	// Leaderless returns for how long this manager has had no leader, or zero if it has one.
 	Leaderless() time.Duration
+	// Trouble returns why this manager cannot write to its disk, or nil if it can.
+	Trouble() error
 	// Without returns which managers would be left if the given one was removed.
 	Without(ctx context.Context, id string) (consensus.Rest, error)
 	// Probe returns which managers answer this one now. It needs no leader.

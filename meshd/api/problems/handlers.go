@@ -35,7 +35,7 @@ func list(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	var all report.Problems
 	stack, hasLeader, mistyped := r.URL.Query().Get("stack"), member.Barrier(r.Context(), c) == nil, false
 	c.Store().View(func(v *store.View) {
-		all = problems.Show(v, hasLeader, stack)
+		all = problems.Show(v, hasLeader, c.Trouble(), stack)
 		mistyped = stack != "" && hasLeader && !slices.ContainsFunc(v.Services(), func(s *store.Service) bool { return s.Stack() == stack })
 	})
 	if mistyped { // an empty list would say that all is well

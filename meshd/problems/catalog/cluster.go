@@ -20,6 +20,9 @@ const (
 	// ManagerUnreachable means that the leader cannot reach another manager.
 	// Remedy: Check `systemctl status meshd` there, and that the other managers reach its control port.
 	ManagerUnreachable = "manager_unreachable"
+	// DiskUnwritable means that a manager cannot write the cluster's state, because its disk hangs, is full or has failed.
+	// Remedy: Check the disk with `df` and `dmesg` there. The manager returns by itself when it can write again.
+	DiskUnwritable = string(store.DiskUnwritable)
 	// NodeConflict means that a machine is kept out because its name or address conflicts with another node.
 	// Remedy: Give it a name and an address of its own, or remove the other node if that is gone.
 	NodeConflict = "node_conflict"

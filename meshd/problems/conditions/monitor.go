@@ -55,7 +55,7 @@ type Sources struct {
 	Largest func(ctx context.Context, dir string) store.Condition
 	// API returns why the port for users is closed. It is optional.
 	API func(context.Context) error
-	// Machine returns the conditions of the node's identity and address. It is optional.
+	// Machine returns the conditions of the node's identity, its address and its manager's disk. It is optional.
 	Machine func(context.Context) []store.Condition
 	// Peers says which other nodes respond. It is optional.
 	Peers Peers

@@ -117,6 +117,10 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 		f.Check, f.Cause = checkDisk, fmt.Sprintf("the disk of %s on node %s ", is.Name, node)+map[store.ConditionType]string{
 			store.DiskLow: "is almost full", store.InodesLow: "is almost out of inodes", store.DiskFilling: "will be full within hours if it keeps filling up",
 		}[is.Type]
+	case store.DiskUnwritable:
+		f.Check, f.Severity, f.For = checkWrites, store.SeverityError, 0
+		f.Cause = "manager " + node + " cannot write to " + is.Name
+		f.Advice = "on " + node + ", `df` shows whether that disk is full, and `dmesg` whether it fails. The manager returns by itself"
 	case store.MapFilling:
 		f.Check, f.For, f.Cause = "maps", 0, fmt.Sprintf("the eBPF map %s of node %s has almost reached its limit of %d entries", is.Name, node, is.Total)
 		f.Advice = "spread the services over more nodes or networks; docs/limits.md lists what counts"

@@ -114,13 +114,20 @@ func ID(kind store.Kind, subjectID, check, item string) string {
 }
 
 // Checks that other judges refer to.
-const checkNode, checkTasks, checkDisk, checkRequests = "node", "tasks", "disk", "requests"
+const checkNode, checkTasks, checkDisk, checkRequests, checkWrites = "node", "tasks", "disk", "requests", "writes"
 
 // NodeDown returns the ID of the problem that a node is down.
 func NodeDown(nodeID string) string { return ID(store.KindNode, nodeID, checkNode, "") }
 
 // DiskFull returns the ID of the problem that the disk of a node is full, or will be soon.
 func DiskFull(nodeID string) string { return ID(store.KindNode, nodeID, checkDisk, "") }
+
+// Unwritable returns the problem of a manager whose disk fails. That manager lists it by itself, since it may be unable to store it.
+func Unwritable(n *store.Node, is store.Condition) *store.Problem {
+	p := conditionOfNode(n, is).Problem
+	p.ID, p.Reason, p.Cause = ID(store.KindNode, n.ID, p.Check, ""), string(is.Type), p.Cause+": "+is.Error
+	return &p
+}
 
 // TasksFail returns the ID of the problem that a service does not run as it should.
 func TasksFail(serviceID string) string { return ID(store.KindService, serviceID, checkTasks, "") }

@@ -77,6 +77,7 @@ func judgePresence(c *Case, n *store.Node) {
 	case manager && n.ManagerStatus != nil && n.ManagerStatus.Reachability == swarm.ReachabilityUnreachable:
 		f.Reason, f.Cause = catalog.ManagerUnreachable, "the leader cannot reach manager "+name
 		f.Advice = "check `systemctl status meshd` there, and that the other managers reach its control port: `meshctl doctor`"
+		f.CausedBy = []string{ID(store.KindNode, n.ID, checkWrites, "")}
 	default:
 		return
 	}

@@ -239,6 +239,9 @@ func (c *Control) Leader() (string, string) { return "node1id", "192.0.2.1:2377"
 // Leaderless implements member.Control.
 func (c *Control) Leaderless() time.Duration { return c.WithoutLeader }
 
+// Trouble implements member.Control.
+func (c *Control) Trouble() error { return nil }
+
 // LoseAcknowledgement makes node2 silent about the policy of a service that runs on both nodes.
 func (c *Control) LoseAcknowledgement(service string) {
 	silent := protocol.MissingNode{ID: "node2id", Hostname: "node2", Reason: protocol.NodeSilent}
