@@ -60,7 +60,7 @@ func (d *draft) Postpone(fn func(context.Context) error) { d.effects = append(d.
 // ReplacedNetworks is called by member.ReplacedNetworks.
 func (d *draft) ReplacedNetworks() []string { return d.replaced }
 
-// maxAttempts limits how often a commit is repeated because the control loops have written to one of its objects.
+// maxAttempts limits how often a commit is repeated because another command has taken one of its names or versions.
 const maxAttempts = 20
 
 // commit repeats the transactions on the real store. Networks come first, because services are checked against their subnets. All
@@ -78,7 +78,11 @@ func (d *draft) commit(ctx context.Context) error {
 	}
 	for range maxAttempts {
 		err := store.Atomically(ctx, d.Control.Store(), d.Control, func(s *store.Store, p store.Proposer) error {
-			return d.apply(ctx, history.Book{Store: s, Proposer: p})
+			before := s.Draft()
+			if err := d.apply(ctx, history.Book{Store: s, Proposer: p}); err != nil {
+				return err
+			}
+			return checkSharedRoutes(before, s) // another stack may have joined a route since the review
 		})
 		if errors.Is(err, store.ErrTooLarge) {
 			return d.apply(ctx, bookOf(d.Control))

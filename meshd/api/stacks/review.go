@@ -16,7 +16,6 @@ func (d *draft) review() ([]string, error) {
 	warnings, err := d.checkRenames()
 	d.before.View(func(before *store.View) {
 		d.state.View(func(after *store.View) {
-			err = cmp.Or(err, spec.CheckSharedRoutes(before.Whole(), after.Whole()))
 			warnings = append(warnings, history.Undone(before, after, &d.deploy)...)
 			for _, s := range history.Services(after, d.deploy.Stack) {
 				if old := before.Service(s.ID); old != nil {
@@ -29,5 +28,12 @@ func (d *draft) review() ([]string, error) {
 		})
 	})
 	slices.Sort(warnings)
-	return warnings, err
+	return warnings, cmp.Or(err, checkSharedRoutes(d.before, d.state))
+}
+
+func checkSharedRoutes(from, to *store.Store) (err error) {
+	from.View(func(before *store.View) {
+		to.View(func(after *store.View) { err = spec.CheckSharedRoutes(before.Whole(), after.Whole()) })
+	})
+	return err
 }
