@@ -258,7 +258,7 @@ func loadBalanced(in local, n protocol.Network, nodes map[string]node) (out []ip
 }
 
 // oncePerKey keeps the first of several published services with the same key. Managers refuse a port that is
-// taken, but two managers may accept the same port at the same moment. The other services must still work.
+// taken, but versions up to 0.7 could store the same port twice. The other services must still work.
 func oncePerKey(services []ipvs.Service) []ipvs.Service {
 	seen := make(map[ipvs.Key]bool, len(services))
 	return slices.DeleteFunc(services, func(s ipvs.Service) bool {

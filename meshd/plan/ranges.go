@@ -18,7 +18,7 @@ type heldRange struct {
 	second bool
 }
 
-// rangesOn returns the ranges of a network's services. Managers refuse conflicts, but two may accept the same range at the same moment.
+// rangesOn returns the ranges of a network's services. Managers refuse conflicts, but versions up to 0.7 could store a range twice.
 // Then the first service has it, and no range gets the address of a container or a virtual IP.
 func rangesOn(n protocol.Network, nodes map[string]node, self string) (out []heldRange) {
 	var taken map[netip.Addr]bool

@@ -25,7 +25,7 @@ import (
 )
 
 // checkHTTP returns an error if the labels of a spec for HTTP are wrong, name a secret that does not exist, or ask for a host and path that
-// another service has. Labels that the stored service has, too, are not checked again: two managers may have accepted them at the same moment.
+// another service has. Labels that the stored service has, too, are not checked again, so that a stored conflict prevents no update.
 func checkHTTP(v *store.View, s *swarm.ServiceSpec, selfID string, translated map[string]traefik.Result) error {
 	if !label.AsksHTTP(s.Labels) {
 		return nil

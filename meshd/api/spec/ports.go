@@ -49,7 +49,7 @@ func requestedPorts(spec *swarm.ServiceSpec) []publishedPort {
 // checkPorts returns an error if another service publishes one of the ports of a spec on the same addresses. A port in mode ingress is
 // in use on every node, so it also conflicts with mode host. Two services may publish a port in mode host, because
 // their tasks can be on different nodes. checkPorts reads each published port only once, because services may
-// publish thousands of them.
+// publish thousands of them. A conflict that is stored already prevents no update of either service.
 func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	requested := map[hostPort][]publishedPort{}
 	for _, p := range requestedPorts(spec) {
@@ -58,6 +58,10 @@ func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	if len(requested) == 0 {
 		return nil
 	}
+	stored := v.Service(selfID)
+	known := func(p, used publishedPort, other *store.Service) bool {
+		return stored != nil && slices.Contains(requestedPorts(&stored.Spec), p) && checkConflict(v, p, stored.Spec.Labels, used, other) != nil
+	}
 	for _, other := range v.Services() {
 		if other.ID == selfID {
 			continue
@@ -65,7 +69,7 @@ func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		for _, q := range keptPorts(v, other, spec.Labels[store.StackLabel]) {
 			used := publishedPortOf(q)
 			for _, p := range requested[used.hostPort] {
-				if err := checkConflict(v, p, spec.Labels, used, other); err != nil {
+				if err := checkConflict(v, p, spec.Labels, used, other); err != nil && !known(p, used, other) {
 					return err
 				}
 			}

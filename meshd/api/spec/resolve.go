@@ -46,8 +46,14 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	}
 	nets := make([]swarm.NetworkAttachmentConfig, 0, len(spec.TaskTemplate.Networks))
 	seen := map[string]bool{}
+	lost := ""
 	for _, n := range spec.TaskTemplate.Networks {
-		if !Predefined[n.Target] && !attached(v, selfID, n.Target) {
+		known := Predefined[n.Target] || attached(v, selfID, n.Target)
+		if known && store.IsID(n.Target) && v.Network(n.Target) == nil {
+			lost = n.Target // it is dropped, since the docker client can only remove a network that exists
+			continue
+		}
+		if !known {
 			found, err := lookup.Network(v, n.Target)
 			if err != nil {
 				return err
@@ -62,6 +68,9 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		}
 		seen[n.Target] = true
 		nets = append(nets, n)
+	}
+	if lost != "" && len(nets) == 0 { // without any network, its tasks would no longer be isolated
+		return fault.Invalid("network %s of service %s was removed: attach another one with --network-add", lost, spec.Name)
 	}
 	spec.TaskTemplate.Networks = nil
 	if len(nets) > 0 {
@@ -118,7 +127,7 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 // attached reports whether a stored service has a network, which its user may not see.
 func attached(v *store.View, serviceID, networkID string) bool {
 	s := v.Service(serviceID)
-	return s != nil && v.Network(networkID) != nil &&
+	return s != nil &&
 		slices.ContainsFunc(s.Spec.TaskTemplate.Networks, func(a swarm.NetworkAttachmentConfig) bool { return a.Target == networkID })
 }
 
