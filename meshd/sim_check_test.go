@@ -71,6 +71,9 @@ func holds(v *store.View) error {
 			}
 		}
 	}
+	for _, s := range v.Services() {
+		problems = append(problems, dangling(v, &s.Spec))
+	}
 	subnets := map[string]netip.Prefix{}
 	for _, n := range v.Networks() {
 		if n.IPAMOptions == nil {
@@ -102,6 +105,30 @@ func holds(v *store.View) error {
 		}
 	}
 	return errors.Join(problems...)
+}
+
+// dangling returns an error if a spec refers to an object that does not exist.
+func dangling(v *store.View, s *swarm.ServiceSpec) error {
+	var missing []string
+	for _, r := range s.TaskTemplate.ContainerSpec.Secrets {
+		if v.Secret(r.SecretID) == nil {
+			missing = append(missing, "secret "+r.SecretName)
+		}
+	}
+	for _, r := range s.TaskTemplate.ContainerSpec.Configs {
+		if v.Config(r.ConfigID) == nil {
+			missing = append(missing, "config "+r.ConfigName)
+		}
+	}
+	for _, a := range s.TaskTemplate.Networks {
+		if store.IsID(a.Target) && v.Network(a.Target) == nil {
+			missing = append(missing, "network "+a.Target)
+		}
+	}
+	if len(missing) > 0 {
+		return fmt.Errorf("service %s refers to the missing %v", s.Name, missing)
+	}
+	return nil
 }
 
 // startsFirst reports whether the service starts new tasks first. Its task on a drained node keeps running until its successor runs.

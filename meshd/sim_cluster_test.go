@@ -48,6 +48,8 @@ type simulation struct {
 	cluster string
 	log     *slog.Logger
 	inbox   simInboxes
+	// unlockKeys is set if managers have disks that can fail, take snapshots often, and follow autolock.
+	unlockKeys *simKeys
 }
 
 // simNode is one machine. Its engine and its disk survive a stop of its daemon.
@@ -64,9 +66,11 @@ type simNode struct {
 	guard  *agenttest.Guard
 	api    *api.Server
 	host   *simHost // nil if the node's volumes have no files
+	disk   simDisk
 
 	mu      sync.Mutex       // guards the following fields
 	manager *manager.Manager // nil on workers and while the daemon is down
+	vault   *certs.Vault
 	agent   *agent.Agent
 	client  *rpc.Client
 	up      bool
@@ -75,7 +79,7 @@ type simNode struct {
 }
 
 // newSimulation starts a cluster and waits until all its nodes are ready.
-func newSimulation(t testing.TB, seed uint64, managers, workers int) *simulation {
+func newSimulation(t testing.TB, seed uint64, managers, workers int, options ...func(*simulation)) *simulation {
 	t.Helper()
 	level := slog.LevelError + 1
 	if os.Getenv("SIM_LOG") != "" {
@@ -84,6 +88,9 @@ func newSimulation(t testing.TB, seed uint64, managers, workers int) *simulation
 	s := &simulation{
 		TB: t, rng: rand.New(rand.NewPCG(seed, 1)), network: rpctest.New(),
 		log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
+	}
+	for _, option := range options {
+		option(s)
 	}
 	first := s.node(0, seed)
 	found, err := admission.InitCluster(context.Background(), admission.InitConfig{
@@ -181,16 +188,23 @@ func (n *simNode) start() {
 	defer n.mu.Unlock()
 	if n.manages() {
 		raftDir := node.Dir(n.dir).Raft()
-		vault, err := certs.OpenVault(raftDir, nil, true)
+		vault, err := s.unlockKeys.open(raftDir)
 		s.must(err)
+		var raft consensus.Simulation
+		if s.unlockKeys != nil {
+			raft = consensus.Simulation{SnapshotAfter: 16, BeforeWrite: n.disk.write}
+		}
 		mgr, err := manager.Open(manager.Config{
-			NodeID: n.id, ListenAddr: n.addr.String(), Addr: n.addr.String(), RaftDir: raftDir,
+			NodeID: n.id, ListenAddr: n.addr.String(), Addr: n.addr.String(), RaftDir: raftDir, Raft: raft,
 			Keeper: n.keeper, Vault: vault, Client: client, Logger: log,
 			OpenChannel: s.inbox.open,
 			Network:     network, HostResponds: func(context.Context, netip.Addr) bool { return false },
 		})
 		s.must(err)
-		n.manager = mgr
+		n.manager, n.vault = mgr, vault
+		if s.unlockKeys != nil {
+			g.Go(func() error { return node.Autolock{Manager: mgr, Vault: vault, Keeper: n.keeper, Log: log}.Run(ctx) })
+		}
 		g.Go(func() error { return mgr.Run(ctx) })
 		g.Go(func() error { return watchLives(ctx, s.TB, mgr.Store()) })
 	}
@@ -241,7 +255,9 @@ func (n *simNode) crash() {
 			n.sim.network.Part(n.name, o.name)
 		}
 	}
+	n.disk.set(diskOff, 0)
 	n.stop()
+	n.disk.set(diskHealthy, 0)
 	for _, o := range n.sim.nodes {
 		n.sim.network.Join(n.name, o.name)
 	}
@@ -358,6 +374,7 @@ func (s *simulation) untilExcept(demoted *simNode, what string, holds func(*stor
 // close stops all daemons, and waits until messages in transit have arrived.
 func (s *simulation) close() {
 	for _, n := range s.nodes {
+		n.disk.set(diskHealthy, 0)
 		if n.isUp() {
 			n.stop()
 		}

@@ -98,23 +98,28 @@ func TestLinearisable(t *testing.T) {
 				defer s.close()
 				h = s.record(*linearCalls)
 			})
-			result, info := porcupine.CheckOperationsVerbose(register(), h.calls, 2*time.Minute)
-			switch result {
-			case porcupine.Ok:
-				t.Logf("%d answers, %d of them unknown", len(h.calls), h.unknown)
-			case porcupine.Unknown:
-				t.Log("history not checked: too many unknown answers")
-			case porcupine.Illegal:
-				file := t.TempDir() + "/history.html"
-				if err := porcupine.VisualizePath(register(), info, file); err != nil {
-					t.Log(err)
-				}
-				for _, o := range h.calls {
-					t.Logf("%d-%d client %d: %+v: %+v", o.Call, o.Return, o.ClientId, o.Input, o.Output)
-				}
-				t.Errorf("the history of seed %d is not linearisable", seed)
-			}
+			h.check(t)
 		})
+	}
+}
+
+// check fails the test unless the history is linearisable. It needs real time.
+func (h *history) check(t *testing.T) {
+	result, info := porcupine.CheckOperationsVerbose(register(), h.calls, 2*time.Minute)
+	switch result {
+	case porcupine.Ok:
+		t.Logf("%d answers, %d of them unknown", len(h.calls), h.unknown)
+	case porcupine.Unknown:
+		t.Log("history not checked: too many unknown answers")
+	case porcupine.Illegal:
+		file := t.TempDir() + "/history.html"
+		if err := porcupine.VisualizePath(register(), info, file); err != nil {
+			t.Log(err)
+		}
+		for _, o := range h.calls {
+			t.Logf("%d-%d client %d: %+v: %+v", o.Call, o.Return, o.ClientId, o.Input, o.Output)
+		}
+		t.Error("the history is not linearisable")
 	}
 }
 

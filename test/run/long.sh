@@ -58,6 +58,7 @@ step_race-e2e() { MESHD_TEST_LONG='' test/suites/e2e/race.sh ${ARGS:-}; }
 step_simulations() {
 	tests ./meshd -run 'TestClusterUnderRandomActions|TestLinearisable|TestTiredOperator' -sim.seed 100 -sim.steps 300 \
 		-sim.seeds "$(size 2 50)" -linear.seeds "$(size 10 500)" -operator.seeds "$(size 5 200)"
+	tests ./meshd -run TestManagersUnderFaults -sim.seed 100 -managers.seeds "$(size 10 100)"
 	tests ./meshd -run TestNothingCrossesStacks
 	tests ./overlay/floating/elect -elect.seeds "$(size 5 100)"
 }
