@@ -173,7 +173,11 @@ func (f *faults) expectWrites(except ...*simNode) {
 		if names[i] != "" {
 			f.written[names[i]] = true
 		} else if !slices.Contains(except, n) {
-			f.Fatalf("%s has taken no write for %v: %+v", n.name, recoveryTime, n.control().Stats())
+			for _, m := range f.live() {
+				s := m.Stats()
+				f.Logf("term %d, entries %d, applied %d, leader %q, trouble: %v", s.Term, s.LastIndex, s.AppliedIndex, s.Leader, m.Trouble())
+			}
+			f.Fatalf("%s has taken no write for %v", n.name, recoveryTime)
 		}
 	}
 	f.slowest = max(f.slowest, time.Since(began))

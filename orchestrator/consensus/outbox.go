@@ -1,11 +1,14 @@
 package consensus
 
 import (
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
+
+var errSidelined = errors.New("this manager cannot write to its disk")
 
 // outbox sees the requests that raft sends to its peers.
 type outbox struct {
@@ -17,7 +20,7 @@ type outbox struct {
 // down by itself then: its main loop waits for the disk, and heartbeats come from other goroutines.
 func (t outbox) AppendEntries(id raft.ServerID, to raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	if t.node.sidelined() {
-		return ErrStalled
+		return errSidelined
 	}
 	round, began := t.node.followers.currentRound(), time.Now()
 	err := t.redirector.AppendEntries(id, to, in, out)
@@ -36,7 +39,7 @@ func (t outbox) RequestVote(id raft.ServerID, to raft.ServerAddress, in *raft.Re
 	const writes = 3
 	began := time.Now()
 	err := t.redirector.RequestVote(id, to, in, out)
-	if err == nil && out.Granted {
+	if err == nil && out.Granted && !t.node.hasLeader() {
 		last, _ := t.node.disk.status.pace()
 		t.node.setElectionTimeout(2 * (time.Since(began) + writes*last))
 	}

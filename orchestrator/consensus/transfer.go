@@ -55,10 +55,10 @@ func (n *Node) transferNow() error {
 	if !poll(transferTimeout, found) {
 		return errors.New("no other manager has the whole log")
 	}
-	request := raft.TimeoutNowRequest{RPCHeader: n.header()}
-	if err := n.transport.TimeoutNow(raft.ServerID(next.ID), raft.ServerAddress(next.Addr), &request, &raft.TimeoutNowResponse{}); err != nil {
-		return err
-	}
+	n.spawn(func() { // its result says nothing of the election
+		request := raft.TimeoutNowRequest{RPCHeader: n.header()}
+		_ = n.transport.TimeoutNow(raft.ServerID(next.ID), raft.ServerAddress(next.Addr), &request, &raft.TimeoutNowResponse{})
+	})
 	if !poll(transferTimeout, func() bool { return !n.IsLeader() }) {
 		return errors.New("the successor has not taken over in time")
 	}
