@@ -29,6 +29,17 @@ func weighContainers(lab string) {
 	}
 }
 
+// thaw resumes the paused containers below a cgroup. The freezer of cgroup v1 holds back even SIGKILL; that of v2 does not.
+func thaw(cgroup string) {
+	// Cgroups may be missing, and vanish while their processes end.
+	_ = filepath.WalkDir(filepath.Join("/sys/fs/cgroup/freezer", cgroup), func(path string, _ fs.DirEntry, _ error) error {
+		if filepath.Base(path) == "freezer.state" {
+			_ = os.WriteFile(path, []byte("THAWED"), 0)
+		}
+		return nil
+	})
+}
+
 // removeCgroups removes the tree with this name from every hierarchy. The processes have ended,
 // but the kernel may need a moment to remove them from the cgroups.
 func removeCgroups(ctx context.Context, name string) error {

@@ -47,9 +47,9 @@ func (l *Lab) removeProcesses(ctx context.Context, r record) error {
 	defer cancel()
 	var group errgroup.Group
 	if r.Boot == bootID() {
-		group.Go(func() error { return r.Gateway.kill(ctx) })
+		group.Go(func() error { return r.Gateway.kill(ctx, labCgroup(l.name)) })
 		for _, n := range r.Nodes {
-			group.Go(func() error { return n.Init.kill(ctx) })
+			group.Go(func() error { return n.Init.kill(ctx, l.Cgroup(n.Name)) })
 		}
 	}
 	if err := group.Wait(); err != nil {
@@ -59,7 +59,7 @@ func (l *Lab) removeProcesses(ctx context.Context, r record) error {
 	for _, name := range r.namespaces() {
 		paths = append(paths, netnsPath(l.name, name))
 	}
-	if err := killIn(ctx, paths); err != nil {
+	if err := killIn(ctx, paths, labCgroup(l.name)); err != nil {
 		return err
 	}
 	for _, name := range r.namespaces() {

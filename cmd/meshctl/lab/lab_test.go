@@ -329,6 +329,50 @@ func TestContainersEndWithTheirNode(t *testing.T) {
 	}
 }
 
+// With cgroup v1, a frozen process does not end at SIGKILL.
+func TestPausedContainersEndWithTheirNode(t *testing.T) {
+	l := bareLab(t, "z", 1)
+	if err := l.Load(t.Context(), sampleImage(t)); err != nil {
+		t.Fatal(err)
+	}
+	api, err := l.EngineClient("node1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer api.Close()
+	for _, way := range []struct {
+		name string
+		end  func(context.Context, string) error
+	}{
+		{"kill", l.Kill},
+		{"stop", l.Stop},
+		{"down", func(ctx context.Context, _ string) error { return Down(ctx, l.Name(), io.Discard) }},
+	} {
+		if err := l.Start(t.Context(), "node1"); err != nil {
+			t.Fatal(err)
+		}
+		created, err := api.ContainerCreate(t.Context(), client.ContainerCreateOptions{
+			Config:     &container.Config{Image: "meshd/sample:latest", StopTimeout: new(0)},
+			HostConfig: &container.HostConfig{NetworkMode: "none"},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := api.ContainerStart(t.Context(), created.ID, client.ContainerStartOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := api.ContainerPause(t.Context(), created.ID, client.ContainerPauseOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		if err := way.end(t.Context(), "node1"); err != nil {
+			t.Fatalf("%s: %v", way.name, err)
+		}
+		if left, err := filepath.Glob("/sys/fs/cgroup/*" + l.Cgroup("node1")); err != nil || len(left) > 0 {
+			t.Errorf("after %s: cgroups %v, %v", way.name, left, err)
+		}
+	}
+}
+
 func TestDaemonsCanBeKilledAlone(t *testing.T) {
 	l := bareLab(t, "d", 1)
 	for _, daemon := range []string{Meshd, Engine} {

@@ -98,7 +98,7 @@ func (l *Lab) Kill(ctx context.Context, node string) error {
 	}
 	ctx, cancel := withTimeout(ctx, killTimeout)
 	defer cancel()
-	if err := n.Init.kill(ctx); err != nil {
+	if err := n.Init.kill(ctx, l.Cgroup(node)); err != nil {
 		return err
 	}
 	return l.markStopped(ctx, node)
@@ -198,7 +198,7 @@ func (l *Lab) clearNode(ctx context.Context, node string) error {
 	if err := disconnectMachine(l.name, node); err != nil {
 		return err
 	}
-	if err := killIn(ctx, []string{netnsPath(l.name, node)}); err != nil {
+	if err := killIn(ctx, []string{netnsPath(l.name, node)}, l.Cgroup(node)); err != nil {
 		return err
 	}
 	if err := delNetns(netnsName(l.name, node)); err != nil {
@@ -212,12 +212,12 @@ func (l *Lab) clearNode(ctx context.Context, node string) error {
 	return removeCgroups(ctx, cgroupParent(l.name, node))
 }
 
-// killIn kills all processes in the given network namespaces.
-func killIn(ctx context.Context, namespaces []string) error {
+// killIn kills all processes in the given network namespaces, whose containers are below cgroup.
+func killIn(ctx context.Context, namespaces []string, cgroup string) error {
 	return poll(ctx, func() error {
 		left := processesIn(namespaces)
 		for _, p := range left {
-			if err := p.kill(ctx); err != nil {
+			if err := p.kill(ctx, cgroup); err != nil {
 				return err
 			}
 		}

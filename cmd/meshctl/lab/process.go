@@ -41,19 +41,17 @@ func (p process) alive() bool {
 
 func hasEnded(state byte) bool { return state == 'Z' || state == 'X' }
 
-// kill sends SIGKILL and waits until the process has ended.
-func (p process) kill(ctx context.Context) error {
+// kill sends SIGKILL and waits until the process has ended. It thaws the containers below cgroup meanwhile, since a node's init ends only
+// after all of them.
+func (p process) kill(ctx context.Context, cgroup string) error {
 	if !p.alive() {
 		return nil
 	}
 	if err := unix.Kill(p.PID, unix.SIGKILL); err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("kill %d: %w", p.PID, err)
 	}
-	return p.waitEnd(ctx)
-}
-
-func (p process) waitEnd(ctx context.Context) error {
 	err := poll(ctx, func() error {
+		thaw(cgroup)
 		// Reaps a child of this process. For others, it returns ECHILD.
 		_, _ = unix.Wait4(p.PID, nil, unix.WNOHANG, nil)
 		if p.alive() {

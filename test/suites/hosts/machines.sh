@@ -122,6 +122,8 @@ remove_cgroups() {
 	[ -e "$1/cgroups" ] || return 0
 	while read -r group; do
 		until [ ! -d "$group" ] || find "$group" -depth -type d -delete 2>/dev/null; do
+			# With cgroup v1, a paused container ends only after a thaw.
+			find "$group" -name freezer.state -exec sh -c 'echo THAWED >"$0"' {} \; 2>/dev/null || true
 			[ $SECONDS -lt $deadline ] || { echo "machines.sh: $group still has processes" >&2; return 1; }
 			sleep 0.1
 		done
