@@ -5,8 +5,7 @@
 // Lookups and pulls first use the credentials of the client or the service. If the registry rejects them, they try once more with those
 // of a helper. Only flags of meshd name helpers, and their results stay in memory.
 //
-// A helper has the restrictions of meshd.service. One that compiles code at run time, as Node.js does, needs MemoryDenyWriteExecute=no
-// there.
+// A helper inherits the environment and the restrictions of meshd.service.
 package credentials
 
 import (

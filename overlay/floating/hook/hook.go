@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -57,9 +56,6 @@ func (d Dir) Check(name string) error {
 func (d Dir) Run(ctx context.Context, name string, timeout time.Duration, env ...string) error {
 	if err := d.Check(name); err != nil {
 		return err
-	}
-	if u, err := user.Current(); err == nil && os.Getenv("HOME") == "" { // systemd sets none, and the tools of clouds have their settings there
-		env = append(env, "HOME="+u.HomeDir)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no result within %v, the --hook-timeout of the address", timeout))
 	defer cancel()

@@ -88,6 +88,7 @@ check "the units are valid" units_are_valid 1
 follow set-up-the-first-server-2
 follow create-the-cluster
 check "the unit allows a backup and a restore of a volume" restores_volume 1
+check "the unit allows what hooks need" runs_hook 1
 follow create-the-cluster-2
 await create-the-cluster-3
 check "docker on server3 shows the cluster" m 3 docker node ls

@@ -31,3 +31,19 @@ restores_volume() {
 		m "$1" meshctl volume restore data --as copy && m "$1" test -b /var/lib/docker/volumes/copy/_data/disk &&
 		within m "$1" meshctl volume target rm --force && m "$1" docker volume rm data copy
 }
+
+# runs_hook checks that a hook can do what interpreters, snaps and the tools of clouds need. The machine must be the only node.
+runs_hook() {
+	m "$1" install -D /dev/stdin /etc/meshd/hooks/needs <<-'HOOK' || return
+		#!/bin/sh
+		lacks=
+		try() { what=$1 && shift && "$@" >/dev/null 2>&1 || lacks="$lacks $what,"; }
+		try "a login's variables" test "$HOME $USER $LOGNAME" = "/root root root"
+		try "compiling at run time" python3 -c 'import mmap; mmap.mmap(-1, 4096, prot=mmap.PROT_WRITE | mmap.PROT_EXEC)'
+		try "another user" runuser -u nobody true
+		try "setuid programs" grep -q 'NoNewPrivs:.0' /proc/self/status
+		try namespaces unshare --mount --pid --ipc --uts --cgroup --fork true
+		[ -z "$lacks" ] || { echo "the hook lacks:$lacks"; exit 1; }
+	HOOK
+	m "$1" meshctl address create --hook needs 10.0.0.99 && m "$1" meshctl address rm 10.0.0.99
+}
