@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -237,5 +238,31 @@ func TestClientWithoutLookups(t *testing.T) {
 		if got.ContainerSpec.Image != step.want || len(platforms) != step.platforms {
 			t.Errorf("got %s for %v, want %s", got.ContainerSpec.Image, platforms, step.want)
 		}
+	}
+}
+
+func TestPlatformsReadBackAsSent(t *testing.T) {
+	for _, platforms := range [][]swarm.Platform{
+		{{OS: "linux", Architecture: "x86_64"}}, // the kernel's name for the image's architecture
+		{{OS: "linux", Architecture: "amd64"}},
+		{{OS: "linux"}, {OS: "linux", Architecture: "arm64"}},
+	} {
+		r := newRig(t, missing)
+		r.Engine.Built = map[string]string{"app:1": image("a", "")}
+		spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "web"}, TaskTemplate: swarm.TaskSpec{
+			ContainerSpec: &swarm.ContainerSpec{Image: "app:1"}, Placement: &swarm.Placement{Platforms: platforms},
+		}}
+		r.Do("POST", "/services/create", spec, "User-Agent", "panel").Want(201, "local image")
+		check := func(after string) swarm.Service {
+			s := apitest.Decode[swarm.Service](r.Do("GET", "/services/web", nil))
+			if got := s.Spec.TaskTemplate.Placement; got == nil || !slices.Equal(got.Platforms, platforms) {
+				t.Errorf("after %s: got the placement %+v, want the platforms %v", after, got, platforms)
+			}
+			return s
+		}
+		s := check("the creation")
+		spec.TaskTemplate.ContainerSpec.Image = "other:1"
+		r.Do("POST", fmt.Sprint("/services/web/update?version=", s.Version.Index), spec, "User-Agent", "panel").Want(200, "")
+		check("a change of the image")
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
-	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -51,14 +50,11 @@ func (p *Pinner) resolve(r *http.Request, c member.Control, s *swarm.ServiceSpec
 	n.Digest = ch.local.Digest
 	p.remember(ctx, n, ch)
 	s.TaskTemplate.ContainerSpec.Image = n.Tagged() + "@" + n.Digest
-	if placement := s.TaskTemplate.Placement; placement != nil && !slices.Contains(placement.Platforms, sources.Platforms(ch.local)[0]) {
-		placement.Platforms = nil // they were those of a former build
-	}
 	deploy.AddPlatforms(&s.TaskTemplate, sources.Platforms(ch.local))
 }
 
-// renew reports whether an update asks for the newest image of its tag, which scaling must not. It then removes what a client has sent
-// back of the former local image.
+// renew reports whether an update asks for the newest image of its tag, which scaling must not. It then removes what meshd has added
+// for the former local image. Platforms that a client has sent stay as they are.
 func renew(c member.Control, next, old *swarm.TaskSpec) bool {
 	same := sources.ImageOf(next) == sources.ImageOf(old)
 	if same && next.ForceUpdate == old.ForceUpdate {
@@ -74,10 +70,6 @@ func renew(c member.Control, next, old *swarm.TaskSpec) bool {
 		next.ContainerSpec.Image = former.Tagged()
 	}
 	*next = deploy.AsSent(*next)
-	otherImage := sources.Parse(sources.ImageOf(next)).Tagged() != former.Tagged()
-	if p := next.Placement; otherImage && p != nil && slices.Equal(p.Platforms, sources.Platforms(local)) {
-		p.Platforms = nil
-	}
 	return true
 }
 

@@ -67,7 +67,9 @@ func borrowImage(v *store.View, want *swarm.ServiceSpec, failed *engine.FailedLo
 	next.ContainerSpec.Image = other.Spec.TaskTemplate.ContainerSpec.Image
 	if p := other.Spec.TaskTemplate.Placement; p != nil {
 		next.Placement = cmp.Or(next.Placement, &swarm.Placement{})
-		next.Placement.Platforms = p.Platforms
+		if len(next.Placement.Platforms) == 0 {
+			next.Placement.Platforms = p.Platforms
+		}
 	}
 }
 

@@ -60,3 +60,14 @@ func TestNewServiceBorrowsDigest(t *testing.T) {
 		r.Do("GET", "/services/new", nil).Want(200, `"`+want+`"`)
 	}
 }
+
+func TestBorrowedDigestLeavesPlatformsAsSent(t *testing.T) {
+	pinned := "app:1@sha256:" + strings.Repeat("a", 64)
+	const body = `{"Name":%q,"TaskTemplate":{"ContainerSpec":{"Image":%q},"Placement":{"Platforms":[{"Architecture":%q}]}}}`
+	r := apitest.New(t)
+	r.Do("POST", "/services/create", fmt.Sprintf(body, "old", pinned, "amd64")).Want(201, "")
+	r.Engine.Registry = func(w http.ResponseWriter) { wire.Reply(w, 500, map[string]string{"message": "connection refused"}) }
+	r.Do("GET", "/distribution/app:1/json", nil).Want(500, "refused")
+	r.Do("POST", "/services/create", fmt.Sprintf(body, "new", "app:1", "arm64")).Want(201, "")
+	r.Do("GET", "/services/new", nil).Want(200, pinned).Want(200, `"Platforms":[{"Architecture":"arm64"}]`)
+}
