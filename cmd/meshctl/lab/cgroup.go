@@ -40,14 +40,15 @@ func thaw(cgroup string) {
 	})
 }
 
-// removeCgroups removes the tree with this name from every hierarchy. The processes have ended,
-// but the kernel may need a moment to remove them from the cgroups.
+// removeCgroups removes the tree with this name from every hierarchy. The processes were killed,
+// but paused ones may remain, and the kernel may need a moment to remove the others from the cgroups.
 func removeCgroups(ctx context.Context, name string) error {
 	roots, err := cgroupRoots()
 	if err != nil {
 		return err
 	}
 	return poll(ctx, func() error {
+		thaw(name)
 		var errs []error
 		for _, root := range roots {
 			if err := removeTree(filepath.Join(root, name)); err != nil {
