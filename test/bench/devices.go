@@ -79,6 +79,9 @@ func benchDevices(ctx context.Context, l *lab.Lab, o netOptions) (err error) {
 
 func (b *deviceBench) compare(ctx context.Context, t *table, with string) {
 	targets := []string{"192.168.99.1", "near.net.mesh.internal"}
+	for _, target := range targets { // as awaitServer, but from the laptop
+		b.await(ctx, func() { b.sh(ctx, `"$0" bench-client -mode echo -for 0s "$1"`, b.sample, at(target, netPort)) })
+	}
 	for _, m := range []mode{{name: "stream", unit: "stream, MB/s", per: 1e-6}, {name: "echo", unit: "round trips/s", per: 1}} {
 		for n := range 2 * b.rounds {
 			i, value := (n+n/2)%2, 0.0 // each goes first in turn

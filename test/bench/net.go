@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/moby/moby/client"
@@ -72,7 +73,8 @@ type netBench struct {
 	network  string            // ID of the network of new services
 	address  map[string]string // addresses of the nodes by name
 	address6 map[string]string
-	ports    uint16 // number of the ports that paths have taken
+	ports    uint16   // number of the ports that paths have taken
+	reached  sync.Map // the ways that awaitServer has waited for
 }
 
 func newNetBench(ctx context.Context, l *lab.Lab, o netOptions, modes []mode) (*netBench, error) {
@@ -92,7 +94,7 @@ func newNetBench(ctx context.Context, l *lab.Lab, o netOptions, modes []mode) (*
 	return b, err
 }
 
-// serveOn runs the server on a node itself, at one of its addresses, until stop is called.
+// serveOn runs the server on a node itself, at one of its addresses, until stop is called. It may not listen yet.
 func (b *netBench) serveOn(node, addr string) (stop func() error) {
 	return b.background(node, exec.Command(b.sample, "bench-serve", "-listen", at(addr, netPort)))
 }

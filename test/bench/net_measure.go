@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -9,6 +10,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 )
 
 // compare measures the paths between real processes, and prints the results.
@@ -47,11 +51,40 @@ func (b *netBench) measure(ctx context.Context, ways []way, results map[string][
 
 // once makes one measurement and returns the result in the unit of the mode.
 func (b *netBench) once(w way, m mode) (float64, error) {
+	if m.name != "lookup" { // its target is a name, not a server
+		if err := b.awaitServer(w); err != nil {
+			return 0, err
+		}
+	}
+	return b.runClient(w, m, b.duration)
+}
+
+// awaitServer waits until the server of a way has accepted a connection, since a process that runs may not listen yet. It does so only
+// once for each way, so that a later refusal fails the benchmark.
+func (b *netBench) awaitServer(w way) (err error) {
+	key := fmt.Sprintf("%p %s %d %s", cmp.Or(w.lab, b.lab), w.node, w.pid, w.target)
+	if _, known := b.reached.Load(key); known {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), slowness.Stretch(limit))
+	defer cancel()
+	_ = untilEvery(ctx, relaxed, func() (bool, error) { // err says more than a timeout
+		_, err = b.runClient(w, mode{name: "echo", streams: 1}, 0)
+		return err == nil, nil
+	})
+	if err == nil {
+		b.reached.Store(key, true)
+	}
+	return err
+}
+
+// runClient runs bench-client for a duration, and returns the result in the unit of the mode.
+func (b *netBench) runClient(w way, m mode, duration time.Duration) (float64, error) {
 	args := []string{b.sample}
 	if w.pid != 0 {
 		args = []string{"nsenter", "-t", strconv.Itoa(w.pid), "-n", "-m", "/bin/sample"}
 	}
-	args = append(args, "bench-client", "-mode", m.name, "-streams", strconv.Itoa(m.streams), "-for", b.duration.String())
+	args = append(args, "bench-client", "-mode", m.name, "-streams", strconv.Itoa(m.streams), "-for", duration.String())
 	if w.message != "" {
 		args = append(args, "-message", w.message)
 	}
@@ -59,11 +92,7 @@ func (b *netBench) once(w way, m mode) (float64, error) {
 	cmd := exec.Command(args[0], args[1:]...)
 	var out, complaint bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &complaint
-	in := b.lab
-	if w.lab != nil {
-		in = w.lab
-	}
-	if err := in.Exec(w.node, cmd); err != nil {
+	if err := cmp.Or(w.lab, b.lab).Exec(w.node, cmd); err != nil {
 		return 0, fmt.Errorf("%w: %s", err, bytes.TrimSpace(complaint.Bytes()))
 	}
 	value, err := strconv.ParseFloat(strings.TrimSpace(out.String()), 64)

@@ -162,7 +162,11 @@ func (b *netBench) ruledRoutes(ctx context.Context) ([]route, error) {
 	if err := b.manyRules(ctx); err != nil {
 		return nil, err
 	}
-	_, err = b.once(way{node: "node1", pid: t.near.pid, target: at(t.far.addr, netPort)}, netModes()[0])
+	server := at(t.far.addr, netPort)
+	if err := b.awaitServer(way{node: "node1", pid: t.caller.pid, target: server}); err != nil { // so that only a rule can refuse
+		return nil, err
+	}
+	_, err = b.runClient(way{node: "node1", pid: t.near.pid, target: server}, netModes()[0], b.duration)
 	if !strings.Contains(fmt.Sprint(err), "refused") {
 		return nil, fmt.Errorf("a forbidden connection was not refused: %w", err)
 	}
