@@ -115,6 +115,6 @@ func policySuggest(dockerCLI command.Cli) *cobra.Command {
 			return policies.Suggest(cmd.Context(), dockerCLI.Out(), dockerCLI.Err(), meshapi.New(dockerCLI.Client()), args[0], since)
 		},
 	}
-	cmd.Flags().StringVar(&since, "since", "", "Only use connections of this last period, such as 48h")
+	cmd.Flags().StringVar(&since, "since", "", "Only use connections since a time, such as 2026-01-02T13:23:37Z or 48h")
 	return cmd
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/internal/timestamp"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -44,7 +45,7 @@ func (o Options) Read(ctx context.Context, cli command.Cli, stack string, servic
 	q := url.Values{"stack": {stack}, "service": services, "grep": {o.Grep}, "tail": {o.Tail}, "follow": {strconv.FormatBool(o.Follow)}}
 	now := time.Now()
 	for name, text := range map[string]string{"since": o.Since, "until": o.Until} {
-		stamp, ok := timestamp(text, now)
+		stamp, ok := unixTime(text, now)
 		if !ok {
 			return fmt.Errorf(`invalid time %q for --%s: use a form such as 42m, 3d, "2026-12-24 18:00" or 2026-12-24T18:00:00Z`, text, name)
 		}
@@ -80,21 +81,17 @@ func (o Options) Read(ctx context.Context, cli command.Cli, stack string, servic
 	return fmt.Errorf("the logs are incomplete: %s", strings.Join(missing, "; "))
 }
 
-// timestamp converts a time or an age to seconds since 1970. It accepts Docker's forms, days, and a space after the date.
-func timestamp(text string, now time.Time) (string, bool) {
-	format := func(t time.Time) (string, bool) { return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond()), true }
+// unixTime converts a time or an age to seconds since 1970. It accepts Docker's forms, days, and a space after the date.
+func unixTime(text string, now time.Time) (string, bool) {
 	if strings.Trim(text, "0123456789.") == "" {
 		return text, true
 	}
 	if age, err := tick.ParseDuration(text); err == nil {
-		return format(now.Add(-age))
+		return timestamp.FormatUnix(now.Add(-age)), true
 	}
-	for _, clock := range []string{"", "T15", "T15:04", "T15:04:05"} {
-		for _, zone := range []string{"", "Z07:00"} {
-			if t, err := time.ParseInLocation(time.DateOnly+clock+zone, strings.Replace(text, " ", "T", 1), now.Location()); err == nil {
-				return format(t)
-			}
-		}
+	t, err := timestamp.Parse(strings.Replace(text, " ", "T", 1), now)
+	if err != nil {
+		return "", false
 	}
-	return "", false
+	return timestamp.FormatUnix(t), true
 }

@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"maps"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/moby/moby/api/types/network"
 
+	"github.com/meshd/meshd/internal/timestamp"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -32,6 +32,10 @@ func (h *Handlers) prune(w http.ResponseWriter, r *http.Request, f wire.Filters)
 	if !manager {
 		return h.Engine.Forward(w, r)
 	}
+	before, err := pruneLimit(f) // before the engine removes anything
+	if err != nil {
+		return err
+	}
 	status, header, body, err := h.Engine.Fetch(r)
 	if err != nil {
 		return err
@@ -44,7 +48,7 @@ func (h *Handlers) prune(w http.ResponseWriter, r *http.Request, f wire.Filters)
 		return engine.WriteResponse(w, status, header, body)
 	}
 	return member.OnManager(h.Node, func(w http.ResponseWriter, r *http.Request, c member.Control) error {
-		removed, err := pruneNetworks(r, c, f)
+		removed, err := pruneNetworks(r, c, f, before)
 		if err != nil {
 			return err
 		}
@@ -54,15 +58,21 @@ func (h *Handlers) prune(w http.ResponseWriter, r *http.Request, f wire.Filters)
 	})(w, r)
 }
 
+// pruneLimit returns the time of the filter "until", or the present if there is none. The engine refuses more than one value.
+func pruneLimit(f wire.Filters) (time.Time, error) {
+	if len(f["until"]) == 0 {
+		return time.Now(), nil
+	}
+	limit, err := timestamp.Parse(f["until"][0], time.Now())
+	if err != nil {
+		return limit, fault.Invalid("invalid value for 'until' filter: %v", err)
+	}
+	return limit, nil
+}
+
 // pruneNetworks removes the unused networks of the swarm that match the filters, except the ingress network. It returns
 // their names.
-func pruneNetworks(r *http.Request, c member.Control, f wire.Filters) (removed []string, err error) {
-	before := time.Now()
-	for _, v := range f["until"] {
-		if before, err = untilTime(v, before); err != nil {
-			return nil, err
-		}
-	}
+func pruneNetworks(r *http.Request, c member.Control, f wire.Filters, before time.Time) (removed []string, err error) {
 	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
 		removed = nil
 		services := servicesByNetwork(tx.View)
@@ -78,18 +88,4 @@ func pruneNetworks(r *http.Request, c member.Control, f wire.Filters) (removed [
 		return nil
 	})
 	return removed, err
-}
-
-// untilTime parses the filter "until" of a prune, which is a time or a duration before now.
-func untilTime(s string, now time.Time) (time.Time, error) {
-	if d, err := time.ParseDuration(s); err == nil {
-		return now.Add(-d), nil
-	}
-	if t, err := time.Parse(time.RFC3339Nano, s); err == nil {
-		return t, nil
-	}
-	if _, err := strconv.ParseFloat(s, 64); err == nil {
-		return wire.ParseTimestamp(s)
-	}
-	return now, fault.Invalid("invalid filter until=%s: must be a duration, a time (RFC 3339) or seconds since 1970", s)
 }

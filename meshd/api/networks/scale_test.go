@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
@@ -54,7 +55,7 @@ func TestManyNetworks(t *testing.T) {
 	var removed []string
 	size = allocated(func() {
 		var err error
-		if removed, err = pruneNetworks(httptest.NewRequest("POST", "/networks/prune", nil), c, nil); err != nil {
+		if removed, err = pruneNetworks(httptest.NewRequest("POST", "/networks/prune", nil), c, nil, time.Now()); err != nil {
 			t.Error(err)
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/meshd/meshd/internal/timestamp"
 	"github.com/meshd/meshd/meshd/api/dataplane"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
@@ -45,11 +46,12 @@ func (h *Handlers) suggestPolicy(w http.ResponseWriter, r *http.Request, c membe
 	}
 	var since time.Time
 	if text := r.URL.Query().Get("since"); text != "" {
-		age, err := time.ParseDuration(text)
-		if err != nil || age <= 0 {
-			return fault.Invalid("invalid value %q for since: use a duration such as 30m or 48h", text)
+		now := time.Now()
+		at, err := timestamp.Parse(text, now)
+		if err != nil || !at.Before(now) {
+			return fault.Invalid("invalid value %q for since: use a duration such as 48h, or a past time such as 2026-01-02T13:23:37Z", text)
 		}
-		since = time.Now().UTC().Add(-age)
+		since = at.UTC()
 	}
 	return h.Queue.Reply(w, r, func() (any, error) { return survey.Suggest(r.Context(), c, h.Record, stack, since) })
 }

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/meshd/meshd/internal/timestamp"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/fault"
@@ -29,8 +29,9 @@ type timeRange struct{ since, until time.Time }
 func readTimeRange(r *http.Request) (t timeRange, err error) {
 	q := r.URL.Query()
 	for key, at := range map[string]*time.Time{"since": &t.since, "until": &t.until} {
-		if *at, err = wire.ParseTimestamp(q.Get(key)); err != nil {
-			return t, fault.Invalid("invalid value for %s: %q is not a number of seconds since 1970", key, q.Get(key))
+		*at, err = wire.ParseEventTime(q.Get(key))
+		if err != nil {
+			return t, fault.Invalid("invalid value for %s: %v", key, err)
 		}
 	}
 	if !t.until.IsZero() && t.until.Before(t.since) {
@@ -51,7 +52,7 @@ func (t timeRange) query(client url.Values) url.Values {
 	}
 	for key, at := range map[string]time.Time{"since": t.since, "until": t.until} {
 		if !at.IsZero() {
-			q.Set(key, fmt.Sprintf("%d.%09d", at.Unix(), at.Nanosecond()))
+			q.Set(key, timestamp.FormatUnix(at))
 		}
 	}
 	return q

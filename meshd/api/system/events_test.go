@@ -185,6 +185,7 @@ func TestPastEvents(t *testing.T) {
 	if got := get("since=1&until=2"); len(got) != 0 {
 		t.Errorf("in 1970: got %q, want none", got)
 	}
+	r.Do("GET", "/events?since=5&until=0", nil).Want(400, "cannot be after")
 	r.Do("GET", "/events?since=5&until=4", nil).Want(400, "cannot be after")
 	r.Do("GET", "/events?since=yesterday", nil).Want(400, "yesterday")
 	r.Do("GET", "/events?filters=x", nil).Want(400, "filters")

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/internal/timestamp"
 	"github.com/meshd/meshd/meshd/api/fault"
 )
 
@@ -59,17 +60,18 @@ func WithQuery(r *http.Request, q url.Values) *http.Request {
 	return r
 }
 
-// ParseTimestamp parses Unix seconds with up to nine decimal places. It returns the zero time for ""
-// and "0".
-func ParseTimestamp(s string) (time.Time, error) {
-	if s == "" || s == "0" {
+// ParseEventTime parses "since" or "until" of events, which are seconds since 1970. It returns the zero time for "".
+func ParseEventTime(s string) (time.Time, error) {
+	if s == "" {
 		return time.Time{}, nil
 	}
-	whole, fraction, _ := strings.Cut(s, ".")
-	sec, err := strconv.ParseInt(whole, 10, 64)
-	if err != nil {
-		return time.Time{}, err
+	return timestamp.ParseUnix(s)
+}
+
+// ParseTimestamp is like ParseEventTime for logs, where the engine also takes "0" for no limit.
+func ParseTimestamp(s string) (time.Time, error) {
+	if s == "0" {
+		return time.Time{}, nil
 	}
-	nano, err := strconv.ParseUint((fraction + "000000000")[:9], 10, 32)
-	return time.Unix(sec, int64(nano)), err
+	return ParseEventTime(s)
 }

@@ -17,8 +17,8 @@ import (
 
 // stream handles /events. It sends Past if requested, and then Events.
 func (e *Engine) stream(w http.ResponseWriter, r *http.Request) {
-	since, errSince := wire.ParseTimestamp(r.URL.Query().Get("since"))
-	until, errUntil := wire.ParseTimestamp(r.URL.Query().Get("until"))
+	since, errSince := wire.ParseEventTime(r.URL.Query().Get("since"))
+	until, errUntil := wire.ParseEventTime(r.URL.Query().Get("until"))
 	_, errFilters := wire.DecodeFilters(r.URL.Query().Get("filters"))
 	err := errors.Join(errSince, errUntil, errFilters)
 	if err == nil && !until.IsZero() && until.Before(since) {
