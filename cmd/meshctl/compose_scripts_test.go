@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -103,4 +104,54 @@ func TestComposeRemovesOnlyWhatIsAsked(t *testing.T) {
 	} {
 		s.wantOf(1, "compose "+command, advice)
 	}
+}
+
+func TestComposeNeverPulls(t *testing.T) {
+	s := upgradedShop(t)
+	id := func(digit string) string { return "sha256:" + strings.Repeat(digit, 64) }
+	build := func(digit string, names ...string) {
+		s.Engine.Built = map[string]string{}
+		for _, name := range append(names, id(digit)) {
+			s.Engine.Built[name] = fmt.Sprintf(`{"Id":%q,"RootFS":{"Layers":[%q]}}`, id(digit), digit)
+		}
+	}
+	wantImage := func(command, want string) {
+		t.Helper()
+		before := len(s.Engine.Requests())
+		s.wantOf(0, command, "!pull_policy")
+		if got := s.Control.Service("shop_web").Spec.TaskTemplate.ContainerSpec.Image; got != want {
+			t.Errorf("%s: got the image %s, want %s", command, got, want)
+		}
+		if seen := strings.Join(s.Engine.Requests()[before:], "\n"); strings.Contains(seen, "/distribution/") {
+			t.Errorf("%s: the registry was asked:\n%s", command, seen)
+		}
+	}
+	s.saveProject("web: {pull_policy: never}")
+	s.wantOf(1, "compose up", "image push --cluster pg")
+	build("a", "pg:latest")
+	wantImage("compose up", "pg:latest@"+id("a"))
+	s.Control.Store().View(func(v *store.View) {
+		if v.Image("pg@"+id("a")) == nil {
+			t.Error("the image is not recorded, so nodes would pull it")
+		}
+	})
+	s.wantOf(0, "compose up --dry-run", "No changes")
+	build("b", "pg:latest")
+	wantImage("compose up", "pg:latest@"+id("b"))
+
+	// The manager's image may be older than one from the registry.
+	s.wantOf(0, "compose up --pull always")
+	pulled := fmt.Sprintf("pg:latest@sha256:%064d", 1)
+	wantImage("compose up", pulled)
+
+	s.saveProject("web: {image: 'app:2'}")
+	s.wantOf(1, "compose up --pull never", "image push --cluster app:2")
+	build("c", "app:2")
+	wantImage("compose up --pull never", "app:2@"+id("c"))
+
+	s.saveProject("web: {pull_policy: never, image: 'app@" + id("d") + "'}")
+	s.wantOf(1, "compose up", "pull policy is never")
+	build("e", "app@"+id("d"))
+	wantImage("compose up", "app:sha256-"+strings.Repeat("d", 64)+"@"+id("e"))
+	s.wantOf(0, "compose up --dry-run", "No changes")
 }

@@ -65,7 +65,7 @@ func TestComposeUpReadsFilesOfWindows(t *testing.T) {
 	s.wantOf(0, "compose --profile off config --services", "!web")
 	s.wantOf(0, "compose config --no-interpolate", "app.env")
 	defer s.frozen()()
-	for _, wrong := range []string{"none", "--scale none=1", "--scale web=-1", "--pull never", "--build --no-build", "--wait=false"} {
+	for _, wrong := range []string{"none", "--scale none=1", "--scale web=-1", "--pull daily", "--build --no-build", "--wait=false"} {
 		s.wantOf(1, "compose up "+wrong)
 	}
 }

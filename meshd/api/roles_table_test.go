@@ -140,6 +140,7 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - --y --- --y y 404 DELETE /images/shop_old
 - --y --y --y y 200 POST /mesh/images/pin {}
 - --y --- --y y 200 GET /mesh/images/pin?name=shop_web
+- --y --- --y y 200 GET /mesh/images/local?name=shop_web
 - --y --- --y y 400 POST /mesh/images/offer?name=shop_web {
 - --y --- --y y 400 POST /mesh/images/upload?name=shop_web {
 

@@ -6,6 +6,8 @@ import "github.com/meshd/meshd/orchestrator/images/transfer"
 const (
 	// PinPath takes a PinRequest, and returns the references with digests by name.
 	PinPath = "/mesh/images/pin"
+	// LocalImagePath returns the reference with a digest for the query parameter "name" without asking a registry, or "" if there is none.
+	LocalImagePath = "/mesh/images/local"
 	// OfferPath takes an Upload, and returns the layers that the manager lacks.
 	OfferPath = "/mesh/images/offer"
 	// UploadPath takes an Upload, directly followed by the content of its layers. It returns an Uploaded.

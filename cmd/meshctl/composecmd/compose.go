@@ -49,7 +49,7 @@ func composeUpCommand(dockerCLI command.Cli, project *deploy.Project) *cobra.Com
 	flags.BoolVar(&o.IgnoreRules, meshapi.IgnoreRulesFlag, false, meshapi.IgnoreRulesUsage)
 	flags.BoolVar(&o.DryRun, "dry-run", false, stacks.DryRunUsage)
 	flags.StringToIntVar(&o.Scale, "scale", nil, "Set the number of replicas, as `SERVICE=NUMBER`")
-	flags.StringVar(&o.Pull, "pull", "policy", `When to look for a newer image ("always", "missing", "policy")`)
+	flags.StringVar(&o.Pull, "pull", "policy", `When to look for a newer image ("always", "missing", "never", "policy")`)
 	seconds := flags.Uint32("wait-timeout", 0, "Wait at most this many `seconds` (default: as long as there is progress)")
 	output := addOutputFlags(dockerCLI, cmd, &o.Quiet)
 	keep := flags.Bool("no-recreate", false, "Only start stopped services and deploy missing ones")
@@ -64,11 +64,11 @@ func composeUpCommand(dockerCLI command.Cli, project *deploy.Project) *cobra.Com
 			}
 		}
 		switch o.Pull {
-		case "always", "missing":
+		case "always", "missing", "never":
 		case "policy":
 			o.Pull = ""
 		default:
-			return fmt.Errorf("--pull: %q is not one of always, missing, policy; a node always pulls an image that it lacks", o.Pull)
+			return fmt.Errorf("--pull: %q is not one of always, missing, never, policy", o.Pull)
 		}
 		o.Services, o.Timeout = args, time.Duration(*seconds)*time.Second
 		if *keep {

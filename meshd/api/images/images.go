@@ -33,6 +33,7 @@ func (h Handlers) Routes() []wire.Route {
 	routes := []wire.Route{
 		wire.NewRoute(http.MethodPost, report.PinPath, member.OnManager(h.Node, h.pin), access.Deploy),
 		wire.NewRoute(http.MethodGet, report.PinPath, member.OnManager(h.Node, named(pinned)), access.Deploy),
+		wire.NewRoute(http.MethodGet, report.LocalImagePath, member.OnManager(h.Node, named(h.local)), access.Deploy),
 	}
 	if h.Store == nil {
 		return routes
@@ -82,6 +83,14 @@ func pinned(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	})
 	wire.Reply(w, http.StatusOK, ref)
 	return nil
+}
+
+func (h Handlers) local(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	ref, err := h.Pins.Local(r.Context(), c, r.URL.Query().Get("name"))
+	if err == nil {
+		wire.Reply(w, http.StatusOK, ref)
+	}
+	return err
 }
 
 type pinFunc func(ctx context.Context, c member.Control, name, id string) (pinning.Image, error)

@@ -36,7 +36,7 @@ func (p *Pinner) chooseRegistry(ctx context.Context, c member.Control, n sources
 	return ch
 }
 
-// chooseLocal returns the choice for a tag whose lookup has failed.
+// chooseLocal returns the choice for a tag whose lookup has failed. failed is nil if the user has forbidden to ask the registry.
 func (p *Pinner) chooseLocal(ctx context.Context, c member.Control, n sources.Name, failed *engine.FailedLookup) (ch choice) {
 	own, err := p.inspect(ctx, n.Tagged())
 	if err == nil || fault.Of(err).Status == http.StatusNotFound {
@@ -63,7 +63,7 @@ func choose(v *store.View, n sources.Name, own *ownImage, self string, failed *e
 	if err := Supported(v); err != nil && last == nil { // a pinned tag stays so when an old node joins
 		return choice{note: unpinned + err.Error()}
 	}
-	if !registries.Missing(failed.Reason) && mayDowngrade(v, n, own, last, failed) {
+	if mayDowngrade(v, n, own, last, failed) {
 		return choice{note: unpinned + `the registry may have a newer one; to deploy it all the same, first run "meshctl image push --cluster ` + n.Tagged() + `"`}
 	}
 	var o *store.Image
@@ -84,10 +84,13 @@ func choose(v *store.View, n sources.Name, own *ownImage, self string, failed *e
 
 // mayDowngrade reports whether there are signs that the registry has a tag, although it does not say so now. own or last must be set.
 func mayDowngrade(v *store.View, n sources.Name, own *ownImage, last *store.Image, failed *engine.FailedLookup) bool {
+	if failed != nil && registries.Missing(failed.Reason) {
+		return false
+	}
 	if s := FromRegistry(v, n); s != nil {
 		return last == nil || last.Tags[n.Tag].At.Before(s.UpdatedAt)
 	}
-	return last == nil && (own.mayBeStale(n.Repository) || !failed.Rejected && runsUnpinned(v, n))
+	return failed != nil && last == nil && (own.mayBeStale(n.Repository) || !failed.Rejected && runsUnpinned(v, n))
 }
 
 // replaces reports whether this manager's image takes the tag from the last pinned one. What is left of an earlier build must not undo a
@@ -101,6 +104,8 @@ func replaces(v *store.View, own *ownImage, last *store.Image, pinnedHere bool) 
 // it is not worth a mention, unless the image may have come from there.
 func explain(n sources.Name, own *ownImage, failed *engine.FailedLookup) string {
 	switch {
+	case failed == nil:
+		return ", because it must not be pulled"
 	case registries.Missing(failed.Reason):
 		return ", because the registry does not have it"
 	case failed.Rejected:

@@ -85,11 +85,39 @@ func (p *Pinner) Preview(ctx context.Context, c member.Control, name, id string)
 	return image, err
 }
 
-func (p *Pinner) describe(ctx context.Context, c member.Control, name, id string) (_ Image, o *store.Image, err error) {
-	n, self := sources.Parse(name), p.node.Status().NodeID
-	if n.Tag == "" || n.Digest != "" {
-		return Image{}, nil, fault.Invalid("invalid name of an image: %.200q; use NAME or NAME:TAG", name)
+// Local returns the reference that a tag stands for if no registry may be asked, or "" if the cluster has no such image. As after a
+// lookup, the image is recorded only when a service names it.
+func (p *Pinner) Local(ctx context.Context, c member.Control, name string) (string, error) {
+	n, err := parseTag(name)
+	if err != nil {
+		return "", err
 	}
+	ch := p.chooseLocal(ctx, c, n, nil)
+	switch {
+	case ch.local != nil:
+		n.Digest = ch.local.Digest
+		p.remember(ctx, n, choice{local: ch.local}) // the user needs no note about what they have asked for
+		return n.Tagged() + "@" + n.Digest, nil
+	case ch.note != "":
+		return "", fault.New(http.StatusConflict, "it %s", ch.note)
+	}
+	return "", nil
+}
+
+func parseTag(name string) (sources.Name, error) {
+	n := sources.Parse(name)
+	if n.Tag == "" || n.Digest != "" {
+		return n, fault.Invalid("invalid name of an image: %.200q; use NAME or NAME:TAG", name)
+	}
+	return n, nil
+}
+
+func (p *Pinner) describe(ctx context.Context, c member.Control, name, id string) (_ Image, o *store.Image, err error) {
+	n, err := parseTag(name)
+	if err != nil {
+		return Image{}, nil, err
+	}
+	self := p.node.Status().NodeID
 	if err := CheckName(ctx, c, name); err != nil {
 		return Image{}, nil, err
 	}

@@ -31,9 +31,11 @@ func (d *facts) runningImage(name string) string {
 	return d.inherited[name]
 }
 
-func (d *facts) pullsAlways(name string) bool {
-	return cmp.Or(d.Pull, d.written.Services[name].PullPolicy) == types.PullPolicyAlways
+func (d *facts) pullPolicy(name string) string {
+	return cmp.Or(d.Pull, d.written.Services[name].PullPolicy)
 }
+
+func (d *facts) pullsAlways(name string) bool { return d.pullPolicy(name) == types.PullPolicyAlways }
 
 // imageName returns the name that the image of a service has in the cluster.
 func (d *facts) imageName(s types.ServiceConfig) string {
@@ -117,6 +119,8 @@ func (d *projectDeploy) describeImages(ctx context.Context, stack stacks.Specs) 
 func (d *projectDeploy) resolve(ctx context.Context, name, written string) (string, error) {
 	tag, err := images.Tagged(written)
 	switch {
+	case d.pullPolicy(name) == types.PullPolicyNever:
+		return d.resolveLocally(ctx, name, written)
 	case err != nil:
 		return written, nil //nolint:nilerr // it has a digest
 	case !d.pullsAlways(name) && (d.inherited[name] != "" || d.deployed[name].Labels[convert.LabelImage] == written):

@@ -45,7 +45,7 @@ func (o *Project) Pull(ctx context.Context, cli command.Cli, services []string, 
 	}
 	for _, name := range d.written.ServiceNames() {
 		s := d.written.Services[name]
-		if s.Image == "" || s.Build != nil && pull.IgnoreBuildable || s.PullPolicy == types.PullPolicyNever || s.PullPolicy == types.PullPolicyBuild {
+		if s.Image == "" || s.Build != nil && pull.IgnoreBuildable || !mayPull(s) {
 			continue
 		}
 		ref, err := lookUp(ctx, cli, s.Image)
@@ -72,6 +72,10 @@ func (o *Project) Pull(ctx context.Context, cli command.Cli, services []string, 
 		_, _, err = stacks.Object{Name: d.written.Name + outdatedConfig}.Put(ctx, cli.Client(), spec)
 	}
 	return errors.Join(failed, err)
+}
+
+func mayPull(s types.ServiceConfig) bool {
+	return s.PullPolicy != types.PullPolicyNever && s.PullPolicy != types.PullPolicyBuild
 }
 
 // lookUp returns the name of an image with its current digest.
@@ -129,7 +133,7 @@ func (d *projectDeploy) followImages(ctx context.Context) error {
 	labels, err := outdated(ctx, api, d.written.Name)
 	d.built = map[string]string{}
 	for name, s := range d.written.Services {
-		if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil && labels[outdatedLabel+name] == c.Image && s.PullPolicy != types.PullPolicyBuild {
+		if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil && labels[outdatedLabel+name] == c.Image && mayPull(s) {
 			s.PullPolicy = types.PullPolicyAlways
 			d.written.Services[name] = s
 		}

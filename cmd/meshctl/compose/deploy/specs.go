@@ -58,7 +58,8 @@ func (d *facts) prepare(s types.ServiceConfig) types.ServiceConfig {
 	for i, port := range s.Ports { // Compose takes any one port of a range
 		s.Ports[i].Published, _, _ = strings.Cut(port.Published, "-")
 	}
-	if slices.Contains([]string{types.PullPolicyAlways, types.PullPolicyMissing, types.PullPolicyBuild}, s.PullPolicy) {
+	switch s.PullPolicy {
+	case types.PullPolicyAlways, types.PullPolicyMissing, types.PullPolicyNever, types.PullPolicyBuild:
 		s.PullPolicy = ""
 	}
 	return s
