@@ -3,6 +3,7 @@ package runner
 import (
 	"archive/tar"
 	"bytes"
+	"compress/gzip"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
@@ -74,17 +76,70 @@ func (n *imageNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// build builds app:latest with two layers, and returns its pinned name.
-func (n *imageNode) build(t *testing.T, base []byte, version string) string {
-	t.Helper()
-	var source bytes.Buffer
-	w := tar.NewWriter(&source)
-	for name, data := range map[string]string{"Dockerfile": "FROM scratch\nCOPY base /\nCOPY version /", "base": string(base), "version": version} {
+func tarOf(files map[string]string) []byte {
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	for name, data := range files {
 		w.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(len(data))})
 		io.WriteString(w, data)
 	}
 	w.Close()
-	res, err := n.ImageBuild(t.Context(), &source, client.ImageBuildOptions{Tags: []string{"app"}, Remove: true})
+	return archive.Bytes()
+}
+
+// importLayer does what "docker import" does.
+func (n *imageNode) importLayer(t *testing.T, layer []byte) {
+	t.Helper()
+	source := client.ImageImportSource{Source: bytes.NewReader(layer), SourceName: "-"}
+	res, err := n.ImageImport(t.Context(), source, "imported", client.ImageImportOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Close()
+	if said, _ := io.ReadAll(res); bytes.Contains(said, []byte("error")) {
+		t.Fatalf("%s", said)
+	}
+}
+
+// pullLayer pulls an image with one layer, and returns its pinned name. The registry compresses differently from the engine.
+func (n *imageNode) pullLayer(t *testing.T, layer []byte) string {
+	t.Helper()
+	var packed bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&packed, gzip.NoCompression)
+	w.Write(layer)
+	w.Close()
+	config := fmt.Appendf(nil, `{"os": "linux", "architecture": %q, "config": {}, "rootfs": {"type": "layers", "diff_ids": [%q]}}`,
+		runtime.GOARCH, digest.FromBytes(layer))
+	entry := func(mediaType string, data []byte) string {
+		return fmt.Sprintf(`{"mediaType": %q, "digest": %q, "size": %d}`, mediaType, digest.FromBytes(data), len(data))
+	}
+	manifest := fmt.Appendf(nil, `{"schemaVersion": 2, "mediaType": %q, "config": %s, "layers": [%s]}`,
+		oci.MediaTypeImageManifest, entry(oci.MediaTypeImageConfig, config), entry(oci.MediaTypeImageLayerGzip, packed.Bytes()))
+	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", oci.MediaTypeImageManifest) // engines read it only for manifests
+		for _, data := range [][]byte{manifest, config, packed.Bytes()} {
+			if strings.HasSuffix(r.URL.Path, digest.FromBytes(data).String()) {
+				http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(data))
+			}
+		}
+	}))
+	defer registry.Close()
+	image := registry.Listener.Addr().String() + "/app@" + digest.FromBytes(manifest).String()
+	pulling, err := n.ImagePull(t.Context(), image, client.ImagePullOptions{})
+	if err == nil {
+		err = pulling.Wait(t.Context())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return image
+}
+
+// build builds app:latest with two layers, and returns its pinned name.
+func (n *imageNode) build(t *testing.T, base []byte, version string) string {
+	t.Helper()
+	source := tarOf(map[string]string{"Dockerfile": "FROM scratch\nCOPY base /\nCOPY version /", "base": string(base), "version": version})
+	res, err := n.ImageBuild(t.Context(), bytes.NewReader(source), client.ImageBuildOptions{Tags: []string{"app"}, Remove: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,6 +237,23 @@ func TestImagesTravelBetweenStores(t *testing.T) {
 	})
 
 	t.Run("variants of amd64", func(t *testing.T) { testVariantsTravel(t, containerd1, containerd2, classic2) })
+
+	t.Run("layer from docker import", func(t *testing.T) {
+		for _, path := range [][]*imageNode{{containerd1, containerd2, classic2}, {classic1, containerd2, classic2}} {
+			version := rand.Text()
+			layer := tarOf(map[string]string{"version": version})
+			for _, n := range path {
+				n.importLayer(t, layer)
+			}
+			image := path[0].pullLayer(t, layer)
+			if err := path[0].store.Keep(t.Context(), image); err != nil {
+				t.Errorf("the node does not count as a copy: %v", err)
+			}
+			for i, n := range path[1:] {
+				n.mustFetch(t, image, version, path[i])
+			}
+		}
+	})
 
 	t.Run("disk of the images", func(t *testing.T) {
 		for n, want := range map[*imageNode]string{classic1: "", containerd1: "io.containerd."} {

@@ -20,16 +20,18 @@ type Export struct {
 	Offer Offer
 
 	content contentDirs
-	// file has the blobs that the engine has exported. It is nil if content has them all.
+	// file has the blobs that the engine has exported, or that were decompressed. It is nil if content has them all.
 	file     *os.File
 	sections map[digest.Digest]section
+	// recoverLayer returns the uncompressed form of a layer that neither content nor file has. ok is false if that is not possible.
+	recoverLayer func(diffID digest.Digest) (b Blob, ok bool, err error)
 }
 
 type section struct{ offset, size int64 }
 
 // Export prepares an image for receivers of a platform, such as linux/amd64. That takes no time if containerd's files can be read.
 // Otherwise the engine exports the image to a temporary file. The caller must close the result.
-func (s *Store) Export(ctx context.Context, ref, platform string) (*Export, error) {
+func (s *Store) Export(ctx context.Context, ref, platform string) (_ *Export, err error) {
 	target, err := platforms.Parse(platform)
 	if err != nil {
 		return nil, invalid("invalid platform %.50q", platform)
@@ -44,7 +46,14 @@ func (s *Store) Export(ctx context.Context, ref, platform string) (*Export, erro
 	}
 	p, _ := parsePin(ref) // Find has parsed it
 	e, saved := &Export{content: l.content}, s.savedDocuments(p)
-	if err = e.describe(p.digest, target, saved); err == nil {
+	defer func() {
+		if err != nil {
+			e.Close()
+		}
+	}()
+	e.recoverLayer = s.withTwin(ctx, l, func(twin Blob) (Blob, error) { return s.decompress(ctx, e, twin) })
+	err = e.describe(p.digest, target, saved)
+	if err == nil {
 		return e, nil
 	}
 	if l.containerd && e.describe(p.digest, bestPlatform(), saved) == nil { // the files are readable, so the engine has no more
@@ -57,7 +66,6 @@ func (s *Store) Export(ctx context.Context, ref, platform string) (*Export, erro
 		err = e.describe(p.digest, target, saved)
 	}
 	if err != nil {
-		e.Close()
 		return nil, fmt.Errorf("cannot export the image: %w", err)
 	}
 	return e, nil
@@ -82,7 +90,7 @@ func (s *Store) checkParts(ctx context.Context, p pin, name string) error {
 	if err != nil {
 		return err
 	}
-	e := &Export{content: l.content}
+	e := &Export{content: l.content, recoverLayer: s.withTwin(ctx, l, func(twin Blob) (Blob, error) { return twin, nil })}
 	err = e.describe(p.digest, bestPlatform(), s.savedDocuments(p))
 	if documents := e.Offer.Documents; l.containerd && len(documents) > 0 {
 		// The layers belong in the same directory as the configuration.
@@ -99,21 +107,19 @@ func (e *Export) describe(root digest.Digest, platform oci.Platform, saved [][]b
 }
 
 func (e *Export) describeVariant(root digest.Digest, platform oci.Platform, saved [][]byte) error {
-	img, err := resolve(root, platform, func(d digest.Digest) []byte {
-		r, _, ok := e.open(d)
-		if !ok {
-			return among(saved, d)
-		}
-		defer r.Close()
-		data, _ := io.ReadAll(io.LimitReader(r, maxDocument)) // resolve checks the digest
-		return data
-	})
+	img, err := resolve(root, platform, documentsIn(e, saved))
 	if err != nil {
 		return err
 	}
 	e.Offer = Offer{Documents: img.documents}
-	for i := range img.diffIDs {
+	for i, diffID := range img.diffIDs {
 		b, ok := firstOf(e, img.forms(i)...)
+		if !ok {
+			b, ok, err = e.recoverLayer(diffID)
+		}
+		if err != nil {
+			return fmt.Errorf("layer %d: %w", i+1, err)
+		}
 		if !ok {
 			return notFound("layer %d for %s is missing", i+1, platforms.Format(platform))
 		}
@@ -123,40 +129,62 @@ func (e *Export) describeVariant(root digest.Digest, platform oci.Platform, save
 }
 
 // save copies the files of the engine's archive to e. It knows them only by their digests, since names differ between engines.
-func (s *Store) save(ctx context.Context, name string, e *Export) (err error) {
-	dir := cmp.Or(s.cfg.Dir, os.TempDir())
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	if e.file, err = os.CreateTemp(dir, "mesh-image-"); err != nil {
-		return err
-	}
-	os.Remove(e.file.Name()) // so that a crash leaves nothing; on Windows, Close removes it
+func (s *Store) save(ctx context.Context, name string, e *Export) error {
 	stream, err := s.cfg.Engine().ImageSave(ctx, []string{name})
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
-	e.sections = map[digest.Digest]section{}
-	for archive, offset := tar.NewReader(stream), int64(0); ; {
-		h, err := archive.Next()
+	for archive := tar.NewReader(stream); ; {
+		_, err := archive.Next()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		if err := s.cfg.Room(dir, h.Size); err != nil {
+		if _, err := s.add(ctx, e, archive); err != nil {
 			return err
 		}
-		sum := digest.SHA256.Digester()
-		size, err := io.Copy(io.MultiWriter(e.file, sum.Hash()), archive)
-		if err != nil {
-			return err
-		}
-		e.sections[sum.Digest()] = section{offset, size}
-		offset += size
 	}
+}
+
+// add appends a blob to the temporary file of e. It checks the room on the disk in steps, since a blob's size may be unknown.
+func (s *Store) add(ctx context.Context, e *Export, blob io.Reader) (Blob, error) {
+	const step = 4 << 20
+	dir := cmp.Or(s.cfg.Dir, os.TempDir())
+	offset, err := e.openFile(dir)
+	sum, size := digest.SHA256.Digester(), int64(0)
+	for err == nil {
+		var n int64
+		err = cmp.Or(ctx.Err(), s.cfg.Room(dir, step))
+		if err == nil {
+			n, err = io.CopyN(io.MultiWriter(e.file, sum.Hash()), blob, step)
+		}
+		size += n
+	}
+	if !errors.Is(err, io.EOF) {
+		return Blob{}, err
+	}
+	e.sections[sum.Digest()] = section{offset, size}
+	return Blob{sum.Digest(), size}, nil
+}
+
+// openFile creates the temporary file unless it exists, and returns its size.
+func (e *Export) openFile(dir string) (size int64, err error) {
+	if e.file != nil {
+		return e.file.Seek(0, io.SeekEnd)
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return 0, err
+	}
+	e.file, err = os.CreateTemp(dir, "mesh-image-")
+	if err != nil {
+		return 0, err
+	}
+	os.Remove(e.file.Name()) // so that a crash leaves nothing; on Windows, Close removes it
+	e.sections = map[digest.Digest]section{}
+	return 0, nil
 }
 
 // Open returns the content of a layer in the Offer.

@@ -66,6 +66,19 @@ func (c contentDirs) open(d digest.Digest) (io.ReadSeekCloser, int64, bool) {
 	return nil, 0, false
 }
 
+// documentsIn returns the function with which resolve reads documents from a place, or else from saved.
+func documentsIn(place blobs, saved [][]byte) func(digest.Digest) []byte {
+	return func(d digest.Digest) []byte {
+		r, _, ok := place.open(d)
+		if !ok {
+			return among(saved, d)
+		}
+		defer r.Close()
+		data, _ := io.ReadAll(io.LimitReader(r, maxDocument)) // resolve checks the digest
+		return data
+	}
+}
+
 // firstOf returns the first of some blobs that a place has.
 func firstOf(place blobs, digests ...digest.Digest) (Blob, bool) {
 	for _, d := range digests {
