@@ -11,7 +11,7 @@ import (
 
 // Parse returns the time that text stands for:
 //   - a duration before now, such as 1h30m
-//   - a date with an optional time and zone, such as 2026-01-02, 2026-01-02T15:04 or 2026-01-02T15:04:05Z. The default is the offset of now.
+//   - a date with an optional time and zone, such as 2026-01-02 or 2026-01-02T15:04:05Z; without a zone, it has the offset of now
 //   - seconds since 1970, as for ParseUnix
 func Parse(text string, now time.Time) (time.Time, error) {
 	if t, err := ParseUnix(text); err == nil && !strings.HasPrefix(text, "-") { // first, since "0" is also a duration

@@ -17,7 +17,8 @@ func pruneUntil(r *apitest.Rig, until string) apitest.Response {
 
 func TestPruneUntil(t *testing.T) {
 	for until, want := range map[string]bool{
-		"2999-01-02": true, "2999-01-02T03:04": true, "2999-01-02T03:04:05": true, "2999-01-02+01:00": true, "-1h": true, "99999999999": true,
+		"2999-01-02": true, "2999-01-02T03:04": true, "2999-01-02T03:04:05": true, "2999-01-02+01:00": true,
+		"-1h": true, "99999999999": true,
 		"2001-01-02": false, "2001-01-02T03Z": false, "1h": false, "1.5": false, "0": false,
 	} {
 		r := apitest.New(t)

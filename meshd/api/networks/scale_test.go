@@ -55,7 +55,8 @@ func TestManyNetworks(t *testing.T) {
 	var removed []string
 	size = allocated(func() {
 		var err error
-		if removed, err = pruneNetworks(httptest.NewRequest("POST", "/networks/prune", nil), c, nil, time.Now()); err != nil {
+		removed, err = pruneNetworks(httptest.NewRequest("POST", "/networks/prune", nil), c, nil, time.Now())
+		if err != nil {
 			t.Error(err)
 		}
 	})
