@@ -120,10 +120,12 @@ exec_in_cgroups() {
 remove_cgroups() {
 	local group deadline=$((SECONDS + 120))
 	[ -e "$1/cgroups" ] || return 0
+	# With cgroup v1, a paused container ends only after a thaw.
+	while read -r group; do
+		find "$group" -name freezer.state -exec sh -c 'echo THAWED >"$0"' {} \; 2>/dev/null || true
+	done <"$1/cgroups"
 	while read -r group; do
 		until [ ! -d "$group" ] || find "$group" -depth -type d -delete 2>/dev/null; do
-			# With cgroup v1, a paused container ends only after a thaw.
-			find "$group" -name freezer.state -exec sh -c 'echo THAWED >"$0"' {} \; 2>/dev/null || true
 			[ $SECONDS -lt $deadline ] || { echo "machines.sh: $group still has processes" >&2; return 1; }
 			sleep 0.1
 		done
