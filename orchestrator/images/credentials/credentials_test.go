@@ -41,6 +41,7 @@ func TestSettings(t *testing.T) {
 func getWith(t *testing.T, script, image string) (string, error) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	t.Setenv("HOME", "")
 	if err := os.WriteFile(filepath.Join(dir, "docker-credential-test"), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func TestResults(t *testing.T) {
 		{image: "r.test:5000/app"},
 		{image: "other.test/r.test/app"},
 	} {
-		auth, err := getWith(t, `printf '{"Username":"`+c.user+`","Secret":"%s"}' "$1 $(cat)"`, c.image)
+		auth, err := getWith(t, `: ${HOME:?}; printf '{"Username":"`+c.user+`","Secret":"%s"}' "$1 $(cat)"`, c.image)
 		if got, _ := authconfig.Decode(auth); err != nil || *got != c.want {
 			t.Errorf("%s: got %+v, %v; want %+v", c.image, got, err, c.want)
 		}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/user"
 	"strings"
 	"time"
 
@@ -41,6 +42,9 @@ func run(program, server string) (auth string, err error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, "get")
 	cmd.Stdin, cmd.WaitDelay = strings.NewReader(server), time.Second
+	if u, err := user.Current(); err == nil && os.Getenv("HOME") == "" { // systemd sets none, and helpers have their settings there
+		cmd.Env = append(os.Environ(), "HOME="+u.HomeDir)
+	}
 	out, err := cmd.Output()
 	switch exit, failed := errors.AsType[*exec.ExitError](err); {
 	case err == nil, errors.Is(err, exec.ErrWaitDelay): // it may leave an agent running

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/user"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -56,6 +57,9 @@ func (d Dir) Check(name string) error {
 func (d Dir) Run(ctx context.Context, name string, timeout time.Duration, env ...string) error {
 	if err := d.Check(name); err != nil {
 		return err
+	}
+	if u, err := user.Current(); err == nil && os.Getenv("HOME") == "" { // systemd sets none, and the tools of clouds have their settings there
+		env = append(env, "HOME="+u.HomeDir)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no result within %v, the --hook-timeout of the address", timeout))
 	defer cancel()
