@@ -2,7 +2,8 @@
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// The daemon keeps its names in a file, and gives copies of some of its sockets to a shell, which waits for a pipe to close:
+// The daemon keeps its names in a file, and gives copies of some of its sockets to a shell, which waits for a pipe to close
+// (proc.Standby):
 //
 //	daemon                          standby
 //	starts it                  ->   waits, and reads no query
@@ -10,8 +11,7 @@
 //	(the next daemon) listens
 //	replaces the file          ->   takes no further queries, and exits
 //
-// The sockets are never closed in between, so queries wait instead of being refused. The shell takes a few hundred KiB, where a waiting Go
-// program would take several MiB. It holds the program open, so an upgrade that installs a broken one does not matter.
+// The sockets are never closed in between, so queries wait instead of being refused.
 //
 // Versions without this package remove the file once they have a state, which ends the standby too.
 package standby

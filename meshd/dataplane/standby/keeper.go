@@ -168,7 +168,11 @@ func (k *Keeper) start(ctx context.Context, listen []netip.AddrPort) (_ *process
 	if len(listen) == 0 {
 		return nil, nil //nolint:nilnil // a node outside of a cluster needs none
 	}
-	p := &process{listen: listen, cmd: command(k.cfg.Path, k.writer, len(listen)), ended: make(chan struct{})}
+	cmd, err := proc.Standby(processName, Command, k.cfg.Path, k.writer, fmt.Sprint(len(listen)))
+	if err != nil {
+		return nil, err
+	}
+	p := &process{listen: listen, cmd: cmd, ended: make(chan struct{})}
 	ctx, p.stop = context.WithCancel(ctx)
 	defer func() {
 		for _, f := range p.cmd.ExtraFiles {
@@ -178,11 +182,6 @@ func (k *Keeper) start(ctx context.Context, listen []netip.AddrPort) (_ *process
 			p.release()
 		}
 	}()
-	program, err := os.Open("/proc/self/exe")
-	if err != nil {
-		return nil, err
-	}
-	p.cmd.ExtraFiles = []*os.File{program}
 	for _, addr := range listen {
 		if err := k.share(ctx, p, addr); err != nil {
 			return nil, err
@@ -223,16 +222,6 @@ func (k *Keeper) share(ctx context.Context, p *process, addr netip.AddrPort) err
 		p.cmd.ExtraFiles = append(p.cmd.ExtraFiles, f)
 	}
 	return nil
-}
-
-// command returns that of a standby. An image with meshd may lack a shell, and then the program itself waits.
-func command(path, writer string, addresses int) *exec.Cmd {
-	const shell = "/bin/sh"
-	args := []string{Command, path, writer, fmt.Sprint(addresses)}
-	if _, err := os.Stat(shell); err != nil {
-		return proc.Self(processName, args...)
-	}
-	return proc.Detached(shell, append([]string{"-c", `read -r _; exec /proc/self/fd/3 "$@"`, processName}, args...)...)
 }
 
 // waitsAt reports whether the process is the right one for some addresses. p may be nil, also in the following methods.

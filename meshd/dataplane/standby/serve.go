@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/dns"
+	"github.com/meshd/meshd/internal/proc"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/overlay/attach"
 )
@@ -28,7 +28,7 @@ const processName = "mesh-names"
 
 const (
 	// firstSocket is the first descriptor of the sockets, which come in pairs for UDP and TCP.
-	firstSocket = 4
+	firstSocket = proc.FirstStandbyFile
 	// pollPause is the time between two looks at the file, and drainTime how long a forwarded query may take.
 	pollPause, drainTime = 100 * time.Millisecond, 4 * time.Second
 )
@@ -43,8 +43,7 @@ func Serve(args []string) error {
 	if err != nil {
 		return err
 	}
-	_ = os.WriteFile("/proc/self/comm", []byte(processName), 0) // only for ps
-	_, _ = io.Copy(io.Discard, os.Stdin)
+	proc.AwaitRelease(processName)
 
 	source, err := os.Open(path) // while it is open, no later file has its inode
 	if err != nil {
