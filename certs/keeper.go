@@ -57,14 +57,35 @@ func Load(dir string, v *Vault) (*Keeper, error) {
 	if err != nil {
 		return nil, fmt.Errorf("certs: read node certificate: %w", err)
 	}
-	keyPEM, err := openKey(text, v)
+	k, err := decodeKeeper(text, dir, v)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return k, nil
+}
+
+// Import returns a Keeper for the result of Export. It has no directory, so it must not be changed or removed.
+func Import(text []byte) (*Keeper, error) { return decodeKeeper(text, "", nil) }
+
+// Export returns the key, the certificate and the root for another process of this node. The key is not encrypted.
+func (k *Keeper) Export() []byte {
+	h := k.current.Load()
+	return h.encode(h.keyPEM)
+}
+
+func (h *credentials) encode(keyPEM []byte) []byte {
+	return slices.Concat(keyPEM, encodeChain(h.chain), h.rootPEM)
+}
+
+func decodeKeeper(text []byte, dir string, v *Vault) (*Keeper, error) {
+	keyPEM, err := openKey(text, v)
+	if err != nil {
+		return nil, err
 	}
 	chainPEM, rootPEM := splitCerts(text)
 	h, err := newCredentials(keyPEM, chainPEM, rootPEM)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, err
 	}
 	k := &Keeper{dir: dir, vault: v}
 	k.current.Store(h)
@@ -142,7 +163,7 @@ func (k *Keeper) Keep(v *Vault) error {
 func (k *Keeper) writeLocked(h *credentials) error {
 	keyPEM, err := sealKey(h.keyPEM, k.vault)
 	if err == nil {
-		err = writeFile(k.dir, nodeFile, slices.Concat(keyPEM, encodeChain(h.chain), h.rootPEM))
+		err = writeFile(k.dir, nodeFile, h.encode(keyPEM))
 	}
 	if err != nil {
 		return fmt.Errorf("certs: store node certificate: %w", err)
