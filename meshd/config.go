@@ -192,6 +192,7 @@ func (c Config) callsFile() string    { return filepath.Join(c.RunDir, "calls.js
 func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") } // the name that earlier versions use
 func (c Config) floatingFile() string { return filepath.Join(c.RunDir, "floating.json") }
 func (c Config) movesFile() string    { return filepath.Join(c.RunDir, "moves.json") }
+func (c Config) witnessFile() string  { return filepath.Join(c.RunDir, "witness") }
 func (c Config) fenceDir() string     { return filepath.Join(c.RunDir, "fence") }
 func (c Config) viewersDir() string   { return filepath.Join(c.RunDir, "viewers") }
 func (c Config) tasksDir() string     { return filepath.Join(c.RunDir, "tasks") }

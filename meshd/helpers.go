@@ -4,6 +4,7 @@ import (
 	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/host/sockets"
+	"github.com/meshd/meshd/orchestrator/agent/witness"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/pause"
 	"github.com/meshd/meshd/overlay/multicast"
 	"github.com/meshd/meshd/overlay/vpn"
@@ -17,6 +18,7 @@ func Helpers() map[string]func(args []string) error {
 		WireGuardCommand: ServeWireGuard, sockets.KeeperCommand: sockets.Keep, doctor.InsideCommand: doctor.Inside,
 		DockerSocketCommand: ServeDockerSocket, GuardCommand: ServeGuard, HoldCommand: Hold,
 		pause.Command: pause.Serve, multicast.Command: multicast.Serve, vpn.Command: vpn.Hold, standby.Command: standby.Serve,
+		witness.Command: witness.Serve,
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/membership"
 	"github.com/meshd/meshd/meshd/node"
+	"github.com/meshd/meshd/orchestrator/agent/witness"
 	"github.com/meshd/meshd/orchestrator/fence/guard"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/overlay/floating/hook"
@@ -49,6 +50,7 @@ func (m *clusterMember) open(ctx context.Context, cfg memberConfig) error {
 			Engine: tasks.runner, Credentials: tasks.credentials, Volumes: tasks.disk, Peers: tasks.peerHandler(),
 			Dataplane: network.state, Firewall: network.firewall, Keys: network.Overlay.Keys, Direct: network.Path.Direct,
 			PolicyError: network.Policy.Err, ProxyBehind: network.state.ProxyBehind, Floating: addresses,
+			Witness: &witness.Keeper{Path: cfg.witnessFile(), Engine: cfg.Engine, Logger: cfg.Logger},
 			Monitor: cfg.watch.monitor, Handler: m.calls, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet,

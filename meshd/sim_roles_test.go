@@ -34,7 +34,7 @@ import (
 func workerRoutes() []string {
 	return []string{
 		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at", "/v1/clone", "/v1/witness",
-		protocol.PathSession, protocol.PathStatus, protocol.PathAcks,
+		protocol.PathSession, protocol.PathStatus, protocol.PathAcks, protocol.PathWitness,
 		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases, protocol.PathVolumes, protocol.PathImages,
 		protocol.PathServers, project.PathDeployed,
 		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path, credentials.Path, protocol.PathAddresses, conditions.Path, demand.WakePath,

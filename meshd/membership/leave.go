@@ -96,7 +96,7 @@ func (m *Membership) drop(n *node.Node) error {
 func (m *Membership) forget() error {
 	m.setFailure(nil)
 	m.cfg.Firewall.Leave()
-	errs := []error{m.cfg.Floating.Clean()}
+	errs := []error{m.cfg.Floating.Clean(), m.cfg.Witness.Dismiss()}
 	if m.cfg.Erase != nil {
 		errs = append(errs, m.cfg.Erase())
 	}

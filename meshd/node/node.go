@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/floating"
 	"github.com/meshd/meshd/meshd/floating/handover"
@@ -31,6 +32,7 @@ import (
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/manager"
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/agent/witness"
 	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -82,6 +84,8 @@ type Config struct {
 	Guard     agent.Guard
 	Volumes   agent.Volumes
 	Floating  floating.Machine
+	// Witness keeps the process that speaks for the node while meshd is away. It may be nil.
+	Witness *witness.Keeper
 	// Keys returns this node's WireGuard public keys, and a channel that is closed when they have changed.
 	Keys func() ([]wireguard.PublicKey, <-chan struct{})
 	// Direct reports whether this node accepts overlay packets without encapsulation.
@@ -128,6 +132,7 @@ type Config struct {
 //	keys       reports of WireGuard keys       Stop
 //	networks   reports of new routes           Stop
 //	monitor    reports of conditions           Stop
+//	witness    the waiting witness             Stop
 //	reconnect  calls of managers               Stop
 //	search     the search for managers         Stop
 //	settle     the record's new address        done, or Stop
@@ -157,6 +162,8 @@ type Node struct {
 	// role and trust receive the role and the issuer that the managers want in this node's certificate.
 	role  chan swarm.NodeRole
 	trust chan protocol.Trust
+	// admitted receives a value when a manager has sent a view.
+	admitted chan struct{}
 	// provisional is set while the certificate is one of Manager.RenewAlone.
 	provisional atomic.Bool
 	// confirmedFrom is the start of the last new certificate that was not valid yet by this node's clock. Only renew uses it.
@@ -190,7 +197,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	cfg.Ports = rec.Ports(cfg.Ports)
 	n := &Node{
 		Keeper: k, Client: rpc.NewClient(k), cfg: cfg, log: cfg.Logger, record: rec, done: make(chan struct{}),
-		role: make(chan swarm.NodeRole, 1), trust: make(chan protocol.Trust, 1),
+		role: make(chan swarm.NodeRole, 1), trust: make(chan protocol.Trust, 1), admitted: make(chan struct{}, 1),
 		Liveness: dataplane.NewLiveness(dataplane.LivenessConfig{
 			NodeID: rec.NodeID, Addr: netip.AddrPortFrom(rec.DataAddr, cfg.Ports.Gossip), Mask: cfg.Dataplane.Mask, Logger: cfg.Logger,
 		}),
@@ -273,6 +280,9 @@ func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 	g.Go(func() error { return n.awaitMove(ctx) })
 	g.Go(func() error { return n.announceKeys(ctx, told) })
 	g.Go(func() error { return n.announceNetworks(ctx, networks) })
+	if n.cfg.Witness != nil {
+		g.Go(func() error { n.keepWitness(ctx); return nil })
+	}
 	if n.cfg.Monitor != nil {
 		g.Go(func() error { n.cfg.Monitor(ctx, n); return nil })
 	}
@@ -320,6 +330,7 @@ func (n *Node) learn(v agent.View) {
 		n.Liveness.Learn(v)
 		n.carrier.SetCluster(v.Nodes, v.Networks)
 		n.Floating.Learn(v)
+		tick.Wake(n.admitted)
 	}
 	n.cfg.Firewall.SetNodes(v.Nodes)
 	n.Bulk.SetNodes(v.Nodes)

@@ -6,6 +6,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
+// Failed reports whether a task on a node without meshd is known not to serve. It must be called on the leader.
+func (d *Dispatcher) Failed(t *store.Task) bool { return d.liveness.Failed(t) }
+
 // Serving returns a function that reports whether clients on all nodes can reach a task: every node
 // that is up and knows a network of the task has acknowledged a revision in which it serves. The
 // function returns false for tasks that started to serve before this manager watched the store.

@@ -94,7 +94,10 @@ func (m *Monitor) checkLeases(ctx context.Context, state *heartbeatState, leader
 	m.reachesLeader.Store(true)
 
 	state.hosts = m.reachableHosts(ctx, now, state.hosts)
-	check := leaseCheck{now: now, lease: m.downAfter(), lastHeartbeat: m.ledger.lastHeartbeat, leader: leader, addr: addr, hosts: state.hosts}
+	check := leaseCheck{
+		now: now, lease: m.downAfter(), lastHeartbeat: m.ledger.lastHeartbeat, testimony: m.ledger.testimonyOf,
+		leader: leader, addr: addr, hosts: state.hosts,
+	}
 	if m.cfg.Members != nil {
 		check.members = m.cfg.Members()
 	}
@@ -134,6 +137,8 @@ type leaseCheck struct {
 	// lastHeartbeat returns the time of the last heartbeat of a node, or zero if there was none,
 	// and the time when its lease started.
 	lastHeartbeat func(node string, now time.Time) (beat, since time.Time)
+	// testimony returns the last report of a node's witness.
+	testimony func(node string) testimony
 	// leader and addr are the leader's node ID and control address.
 	leader, addr string
 	// members has the control addresses of all managers by node ID. It is empty if they are not
@@ -147,7 +152,7 @@ type leaseCheck struct {
 func (c leaseCheck) update(n *store.Node) *store.Node {
 	status := c.status(n)
 	manager := c.manager(n, status.State)
-	responds := status.State == swarm.NodeStateDown && c.responds(n)
+	responds := status.State == swarm.NodeStateDown && c.runsTasks(n)
 	if status == n.Status && sameManager(manager, n.ManagerStatus) && responds == n.Responds {
 		return nil
 	}
@@ -168,7 +173,7 @@ func (c leaseCheck) status(n *store.Node) swarm.NodeStatus {
 	next := n.Status
 	beat, since := c.lastHeartbeat(n.ID, c.now)
 	grace := time.Duration(0)
-	if c.responds(n) {
+	if c.mayRestart(n) {
 		grace = DaemonGrace
 	}
 	switch {

@@ -33,8 +33,9 @@ type entry struct {
 	ack     protocol.Ack
 	ackedAt time.Time
 	relayed map[string]uint64
+	witness testimony
 
-	newHeartbeat, newAcks bool // not relayed yet
+	newHeartbeat, newAcks, newTestimony bool // not relayed yet
 }
 
 // revisions returns the revisions that arrived last. The map is never modified.
@@ -69,7 +70,24 @@ func (l *ledger) recordHeartbeat(node string, now time.Time, lease time.Duration
 	}
 	was := e.lastHeartbeat
 	e.lastHeartbeat, e.newHeartbeat = now, true
+	e.witness, e.newTestimony = testimony{}, false
 	return now.Sub(was) > lease
+}
+
+func (l *ledger) recordTestimony(node string, t testimony) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.entryLocked(node)
+	e.witness, e.newTestimony = t, true
+}
+
+func (l *ledger) testimonyOf(node string) testimony {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e := l.nodes[node]; e != nil {
+		return e.witness
+	}
+	return testimony{}
 }
 
 // recordAck records an acknowledgement from a node, and reports whether its revisions changed.
@@ -179,7 +197,7 @@ func (l *ledger) lastHeartbeat(node string, now time.Time) (beat, since time.Tim
 func (l *ledger) takeNew() relayRequest {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	out := relayRequest{Acks: map[string]map[string]uint64{}}
+	out := relayRequest{Acks: map[string]map[string]uint64{}, Witnessed: map[string][]string{}}
 	for id, e := range l.nodes {
 		if e.newHeartbeat {
 			out.Beats = append(out.Beats, id)
@@ -187,7 +205,10 @@ func (l *ledger) takeNew() relayRequest {
 		if e.newAcks {
 			out.Acks[id] = e.revisions()
 		}
-		e.newHeartbeat, e.newAcks = false, false
+		if e.newTestimony {
+			out.Witnessed[id] = e.witness.failed
+		}
+		e.newHeartbeat, e.newAcks, e.newTestimony = false, false, false
 	}
 	return out
 }

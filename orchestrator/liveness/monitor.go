@@ -5,7 +5,8 @@
 // Every request of a node is a heartbeat (ledger.go). Followers relay heartbeats, and the acknowledgements that come with
 // them, to the leader (relay.go), which checks the leases (dead_nodes.go). A follower that cannot reach the leader ends its
 // sessions only if other managers can (cutoff.go). Large clusters have a longer heartbeat period (heartbeat_period.go). Before the
-// leader marks a node as down it probes the host (probe.go), so that a restart of the daemon does not move tasks.
+// leader marks a node as down it probes the host (probe.go), so that a restart of the daemon does not move tasks. Afterwards only
+// the reports of the node's witness show that its tasks run on (witness.go).
 package liveness
 
 import (
@@ -103,6 +104,7 @@ func New(cfg Config, sessions Sessions) *Monitor {
 // Register adds the routes that other managers call.
 func (m *Monitor) Register(r rpc.Router) {
 	r.Handle(pathRelay, rpc.Handler(m.handleRelay), certs.RoleManager)
+	r.Handle(protocol.PathWitness, rpc.Handler(m.handleWitness), certs.RoleManager, certs.RoleWorker)
 	r.Handle(pathReaches, m.handleReaches, certs.RoleManager)
 }
 

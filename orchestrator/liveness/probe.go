@@ -12,12 +12,13 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 const (
 	// DaemonGrace is how much longer than its lease a node may be silent while its host responds.
-	// Then only the daemon is gone, because of an upgrade or a crash, and the tasks still run. On an
+	// Then probably only the daemon is gone, because of an upgrade or a crash, and the tasks still run. On an
 	// overloaded machine it can take 15 seconds to be back.
 	DaemonGrace = 20 * time.Second
 	// answerTimeout is short, because it delays the replacement of tasks on hosts that are down.
@@ -82,7 +83,7 @@ func (m *Monitor) silentNodes(now time.Time) (silent []*store.Node) {
 				return o.ID != n.ID && o.DataAddr == n.DataAddr && o.Status.State != swarm.NodeStateDown
 			}
 			expired := n.Status.State == swarm.NodeStateReady && n.DataAddr.IsValid() && now.Sub(since) > m.downAfter()
-			if expired || n.LacksOnlyDaemon() && !slices.ContainsFunc(all, sharesAddr) {
+			if expired || n.LacksOnlyDaemon() && !n.Supports(feature.Witness) && !slices.ContainsFunc(all, sharesAddr) {
 				silent = append(silent, n)
 			}
 		}

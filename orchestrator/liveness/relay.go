@@ -65,12 +65,16 @@ func (m *Monitor) handleRelay(_ context.Context, req relayRequest) (reply relayR
 		gone := func(node string) bool { return v.Node(node) == nil }
 		req.Beats = slices.DeleteFunc(req.Beats, gone)
 		maps.DeleteFunc(req.Acks, func(node string, _ map[string]uint64) bool { return gone(node) })
+		maps.DeleteFunc(req.Witnessed, func(node string, _ []string) bool { return gone(node) })
 	})
 	for _, node := range req.Beats {
 		m.recordKnownHeartbeat(node)
 	}
 	for node, acks := range req.Acks {
 		m.ledger.recordRelayed(node, acks)
+	}
+	for node, failed := range req.Witnessed {
+		m.ledger.recordTestimony(node, testimony{m.cfg.Clock(), failed})
 	}
 	return relayReply{m.ledger.id}, nil
 }
@@ -79,9 +83,11 @@ func (m *Monitor) handleRelay(_ context.Context, req relayRequest) (reply relayR
 type relayRequest struct {
 	Beats []string                     `json:",omitempty"`
 	Acks  map[string]map[string]uint64 `json:",omitempty"`
+	// Witnessed has the failed tasks of each node whose witness has reported.
+	Witnessed map[string][]string `json:",omitempty"`
 }
 
-func (r relayRequest) empty() bool { return len(r.Beats)+len(r.Acks) == 0 }
+func (r relayRequest) empty() bool { return len(r.Beats)+len(r.Acks)+len(r.Witnessed) == 0 }
 
 // maxRelayed limits the acknowledged networks in a relayRequest, which must fit into one HTTP
 // request.
@@ -90,7 +96,7 @@ const maxRelayed = 2 * protocol.MaxAckNetworks
 // split divides a request into parts with at most limit acknowledged networks each. A node that has
 // more gets a part of its own.
 func (r relayRequest) split(limit int) []relayRequest {
-	parts, count := []relayRequest{{Beats: r.Beats}}, 0
+	parts, count := []relayRequest{{Beats: r.Beats, Witnessed: r.Witnessed}}, 0
 	for node, acks := range r.Acks {
 		last := &parts[len(parts)-1]
 		if count += len(acks); count > limit && len(last.Acks) > 0 {

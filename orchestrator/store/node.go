@@ -32,7 +32,7 @@ type Node struct {
 	// Stopping is set while the node's machine is shutting down, and until the node opens a
 	// session after its next start. No tasks run on the node in the meantime.
 	Stopping bool `json:",omitempty"`
-	// Responds is set on a node that is down if its kernel has responded ever since. Then only its meshd is away, and its tasks run on.
+	// Responds is set on a node that is down while its machine is known to be alive. Then only its meshd is away.
 	Responds bool `json:",omitempty"`
 	// Entry is set while the node holds a floating address that another node could take. A drain leaves its tasks alone until the address
 	// has moved, because clients may reach only those.

@@ -22,6 +22,7 @@ var (
 	Routing       = Feature{Plugin: "routing"}           // floating addresses, fixed source addresses, multicast, tasks as routers
 	TimeLimits    = Feature{Plugin: "time-limits"}       // tasks of jobs are stopped after some time
 	Waking        = Feature{Plugin: "waking"}            // connections wait for a sleeping service, which needs eBPF
+	Witness       = Feature{Plugin: "witness"}           // a process reports on the tasks while meshd is away
 	VolumeOps     = Feature{Plugin: "volume-operations"} // moves, backups and restores, which need access to the engine's files
 )
 

@@ -110,6 +110,9 @@ func (n *Describer) Describe(ctx context.Context) (swarm.NodeDescription, error)
 	if _, err := os.Stat(filepath.Join(res.Info.DockerRootDir, "volumes")); err == nil { // meshd may run in a container without them
 		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.VolumeOps))
 	}
+	if os.Getpid() != 1 { // no process outlives the first one of a container
+		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.Witness))
+	}
 	if len(n.cfg.HelpedRegistries) > 0 {
 		d.Engine.Labels[label.CredentialHelpers] = strings.Join(n.cfg.HelpedRegistries, ",")
 	}
