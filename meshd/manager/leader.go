@@ -34,7 +34,8 @@ func (m *Manager) loops() []leader.Component {
 	term := m.AsLeader()
 	return []leader.Component{
 		{Name: "services", Run: func(ctx context.Context) error {
-			return verdict.RunServices(ctx, services.Config{Store: m.store, Proposer: term, Log: m.log, Serving: m.dispatcher.Serving}, m.hub)
+			cfg := services.Config{Store: m.store, Proposer: term, Log: m.log, Serving: m.dispatcher.Serving, Failed: m.dispatcher.Failed}
+			return verdict.RunServices(ctx, cfg, m.hub)
 		}},
 		{Name: "allocator", Run: allocator.New(allocator.Config{Store: m.store, Proposer: term, Log: m.log, HostRoutes: machine.Ranges, HostUses: machine.Used}).Run},
 		{Name: "scheduler", Run: scheduler.New(scheduler.Config{Store: m.store, Proposer: term, Log: m.log}).Run},

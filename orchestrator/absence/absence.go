@@ -5,6 +5,9 @@
 // Such a node does not learn of new tasks, and drops their packets. So a task that moves away from it loses the tasks that remain. If one
 // of them cannot move, such as a database with its volume, those that share a network with it stay as well, and so do their neighbours.
 //
+// A task that does not serve neither stays nor pins others. A global service pins only if no other node has a serving task of it.
+// Otherwise its tasks there take the traffic, once a neighbour leaves the node.
+//
 // If several nodes lack meshd, all their tasks stay. The first node to return would stop its replaced tasks,
 // while the others still call them.
 package absence
@@ -23,42 +26,84 @@ import (
 
 // Survey is the result for all nodes without meshd.
 type Survey struct {
-	// kept has the IDs of the tasks that could move, but have to stay.
-	kept map[string]bool
+	// kept has the IDs of the tasks that could move, but have to stay. The value is the task that pins one, or nil if it only stays
+	// because several nodes lack meshd.
+	kept map[string]*store.Task
 	// anchors has, for each network with tasks that stay, the task that cannot move.
 	anchors map[string]*store.Task
+	// bypassed has the IDs of the tasks for which Bypasses is true.
+	bypassed map[string]bool
 }
 
 // Take surveys the nodes that lack only their daemon.
 func Take(v *store.View) Survey {
-	s := Survey{kept: map[string]bool{}, anchors: map[string]*store.Task{}}
-	var movable []*store.Task
+	s := Survey{kept: map[string]*store.Task{}, anchors: map[string]*store.Task{}, bypassed: map[string]bool{}}
+	var movable, spare []*store.Task
 	absent := absentNodes(v)
-	for _, t := range servingTasks(v, absent) {
-		if cannotMove(v, t) {
+	for _, t := range runningTasks(v, absent) {
+		switch {
+		case isSpare(v, t):
+			spare = append(spare, t)
+		case tasklife.In(t, tasklife.Unreachable) && !t.Reachable: // it does not serve
+		case cannotMove(v, t):
 			s.pin(networksOf(v, t), t)
-		} else {
+		default:
 			movable = append(movable, t)
 		}
 	}
-	for grown := true; grown; {
-		grown = false
-		for _, t := range movable {
-			networks := networksOf(v, t)
-			if anchor := s.anchorOn(networks); anchor != nil && !s.kept[t.ID] {
-				s.kept[t.ID], grown = true, true
-				s.pin(networks, anchor)
-			}
+	s.keepNeighbours(v, movable)
+	for _, t := range movable {
+		if len(absent) > 1 && !s.Keeps(t) {
+			s.kept[t.ID] = nil
 		}
 	}
-	for _, t := range movable {
-		s.kept[t.ID] = s.kept[t.ID] || len(absent) > 1
+	for _, t := range spare {
+		s.bypassed[t.ID] = s.losesNeighbour(v, t)
 	}
 	return s
 }
 
+// keepNeighbours keeps the tasks that share a network with one that stays.
+func (s Survey) keepNeighbours(v *store.View, movable []*store.Task) {
+	for grown := true; grown; {
+		grown = false
+		for _, t := range movable {
+			networks := networksOf(v, t)
+			if anchor := s.anchorOn(networks); anchor != nil && !s.Keeps(t) {
+				s.kept[t.ID], grown = anchor, true
+				s.pin(networks, anchor)
+			}
+		}
+	}
+}
+
+// losesNeighbour reports whether a replica on the node and on a network of t has or gets a successor.
+func (s Survey) losesNeighbour(v *store.View, t *store.Task) bool {
+	networks := networksOf(v, t)
+	for other := range v.EachTaskOnNode(t.NodeID) {
+		shared := slices.ContainsFunc(networksOf(v, other), func(id string) bool { return slices.Contains(networks, id) })
+		if !shared || other.Slot == 0 || !tasklife.Serves(other) || s.Keeps(other) {
+			continue
+		}
+		if tasklife.In(other, tasklife.GivenUp) || !cannotMove(v, other) {
+			return true
+		}
+	}
+	return false
+}
+
 // Keeps reports whether a task gets no successor, because requests between it and a node without meshd would then fail.
-func (s Survey) Keeps(t *store.Task) bool { return s.kept[t.ID] }
+func (s Survey) Keeps(t *store.Task) bool {
+	_, kept := s.kept[t.ID]
+	return kept
+}
+
+// PinnedBy returns the task that cannot move and for which t stays, or nil if there is none.
+func (s Survey) PinnedBy(t *store.Task) *store.Task { return s.kept[t.ID] }
+
+// Bypasses reports whether a task of a global service must leave its traffic to those on other nodes. Its node would drop the requests of
+// the successors of its neighbours.
+func (s Survey) Bypasses(t *store.Task) bool { return s.bypassed[t.ID] }
 
 func (s Survey) pin(networks []string, anchor *store.Task) {
 	for _, id := range networks {
@@ -88,8 +133,8 @@ func absentNodes(v *store.View) (nodes []*store.Node) {
 	return nodes
 }
 
-// servingTasks returns the tasks that serve on such nodes. A job ends by itself, and a fenced task with its lease.
-func servingTasks(v *store.View, nodes []*store.Node) (tasks []*store.Task) {
+// runningTasks returns the tasks that served when meshd last reported them. A job ends by itself, and a fenced task with its lease.
+func runningTasks(v *store.View, nodes []*store.Node) (tasks []*store.Task) {
 	for _, n := range nodes {
 		for _, t := range v.TasksOnNode(n.ID) {
 			if tasklife.Serves(t) && t.DesiredState == swarm.TaskStateRunning && !t.Fenced && !t.Hook() {
@@ -108,6 +153,21 @@ func networksOf(v *store.View, t *store.Task) (ids []string) {
 		}
 	}
 	return ids
+}
+
+// isSpare reports whether t belongs to a global service whose tasks on nodes with meshd can do its work. They cannot if it is the primary,
+// or has data of its own.
+func isSpare(v *store.View, t *store.Task) bool {
+	s := v.Service(t.ServiceID)
+	if s == nil || s.Spec.Mode.Global == nil || s.Primary.Task == t.ID || volumes.HasData(v, t) {
+		return false
+	}
+	for other := range v.EachTaskOfService(s.ID) {
+		if tasklife.Serves(other) && tasklife.Wanted(other) && !other.Hook() && placement.Reached(v.Node(other.NodeID)) {
+			return true
+		}
+	}
+	return false
 }
 
 func cannotMove(v *store.View, t *store.Task) bool {

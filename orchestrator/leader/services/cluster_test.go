@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -39,6 +40,8 @@ type testCluster struct {
 	// endpointsStale is set while some node does not know the endpoints of running tasks.
 	endpointsStale atomic.Bool
 	verdict        atomic.Pointer[Verdict]
+	// failed has the IDs of the tasks that a witness reports.
+	failed sync.Map
 }
 
 func runCluster(t *testing.T, fn func(cl *testCluster)) {
@@ -50,6 +53,7 @@ func runCluster(t *testing.T, fn func(cl *testCluster)) {
 		loop := New(Config{
 			Store: s, Proposer: prop, Log: slog.New(slog.DiscardHandler),
 			Verdict: func(*store.Service) Verdict { return *cmp.Or(cl.verdict.Load(), &Verdict{}) },
+			Failed:  func(t *store.Task) bool { _, failed := cl.failed.Load(t.ID); return failed },
 			Serving: func(*store.View) func(*store.Task) bool {
 				return func(*store.Task) bool { return !cl.endpointsStale.Load() }
 			},

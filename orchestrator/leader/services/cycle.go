@@ -33,6 +33,8 @@ type snapshot struct {
 	view *store.View
 	// serving is the result of Config.Serving, or nil.
 	serving func(*store.Task) bool
+	// failed is Config.Failed.
+	failed func(*store.Task) bool
 	// verdict is the result of Config.Verdict, or zero.
 	verdict Verdict
 	// maxTasks limits the tasks of the service, whatever its spec asks for. Zero means no

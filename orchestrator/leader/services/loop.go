@@ -26,6 +26,8 @@ type Config struct {
 	// Serving returns a function that reports whether all nodes with clients of a running
 	// task know its endpoint. If it is nil, every running task counts as known.
 	Serving func(v *store.View) func(*store.Task) bool
+	// Failed reports whether there is evidence that a task on a node without meshd does not serve. It may be nil.
+	Failed func(*store.Task) bool
 	// Verdict returns the verdict on an update that is Judged. It is called in a transaction, and may be nil.
 	Verdict func(*store.Service) Verdict
 }
@@ -264,7 +266,7 @@ func (l *Loop) batch(ctx context.Context, due map[string]bool, size int) (last s
 			tasks, service := tx.TasksOfService(id), tx.Service(id)
 			checked += len(tasks)
 			d := decide(snapshot{
-				id: id, service: service, tasks: tasks, specs: tx.SpecsOf(id), nodes: nodes, serving: serving,
+				id: id, service: service, tasks: tasks, specs: tx.SpecsOf(id), nodes: nodes, serving: serving, failed: l.cfg.Failed,
 				maxTasks: l.quota.perService(), rules: l.rules, now: time.Now().UTC(),
 				standbys: tx.Level() >= store.LevelKinds, view: tx.View, renewed: l.renewed, verdict: l.verdict(service),
 			})

@@ -14,8 +14,8 @@ import (
 )
 
 // A node that is down may only be cut off for a moment, and its tasks then still run. So they are not shut down but stranded: their slots
-// get successors, while their desired state stays. They get connections only if the node lacks nothing but its meshd, and then stay until a
-// successor serves. Whatever happens first decides:
+// get successors, while their desired state stays. They get connections only if the node lacks nothing but its meshd and they still serve.
+// Then they stay until a successor serves. Whatever happens first decides:
 //
 //	a successor starts                    the stranded task is shut down
 //	the node returns                      the successors are withdrawn, and the task continues
@@ -30,7 +30,7 @@ import (
 // which then neither get connections nor count as failures.
 const returnTime = time.Second
 
-// keptPoll is how often a task that stays for its neighbours is checked. Every task that still serves stays that long at first, because
+// keptPoll is how often a task on a node without meshd is checked. Every task that still serves stays that long at first, because
 // the nodes of its neighbours may be marked as down a moment later.
 const keptPoll = 3 * time.Second
 
@@ -55,7 +55,22 @@ func (e *evictor) strand(t *store.Task) *store.Task {
 
 // isReachable reports whether a task on a node that is down still serves. A fenced one ends with its lease.
 func (e *evictor) isReachable(t *store.Task) bool {
-	return e.nodes[t.NodeID].LacksOnlyDaemon() && tasklife.Serves(t) && !t.Fenced
+	if !e.nodes[t.NodeID].LacksOnlyDaemon() || !tasklife.Serves(t) || t.Fenced || e.failed != nil && e.failed(t) {
+		return false
+	}
+	return e.service.Spec.Mode.Global == nil || e.isNewlyStranded(t) || !e.survey().Bypasses(t)
+}
+
+// isNewlyStranded reports whether a task has had its traffic on a node that is down for less than keptPoll.
+func (e *evictor) isNewlyStranded(t *store.Task) bool {
+	return !t.Stranded || t.Reachable && e.now.Sub(t.UpdatedAt) < keptPoll
+}
+
+func (e *evictor) survey() *absence.Survey {
+	if e.absences == nil {
+		e.absences = new(absence.Take(e.view))
+	}
+	return e.absences
 }
 
 // servesOn reports whether a task serves on a node without meshd, and no user has asked for another version.
@@ -63,15 +78,7 @@ func (e *evictor) servesOn(t *store.Task) bool {
 	return e.isReachable(t) && e.mayContinue(t) && (e.isCurrent(t) || e.keepsOld()) && !tasklife.IsJob(e.service.Spec.Mode)
 }
 
-func (e *evictor) staysForNeighbours(t *store.Task) bool {
-	if !e.servesOn(t) {
-		return false
-	}
-	if e.absences == nil {
-		e.absences = new(absence.Take(e.view))
-	}
-	return e.absences.Keeps(t)
-}
+func (e *evictor) staysForNeighbours(t *store.Task) bool { return e.servesOn(t) && e.survey().Keeps(t) }
 
 // resolveStranded ends or continues the stranded tasks of the slots.
 func (e *evictor) resolveStranded(slots []*slot, d *decision) {
@@ -90,7 +97,7 @@ func (e *evictor) resolveStranded(slots []*slot, d *decision) {
 func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decision) []*store.Task {
 	returned := placement.Reached(e.nodes[t.NodeID])
 	switch {
-	case e.staysForNeighbours(t) || len(newer) == 0 && e.servesOn(t) && e.now.Sub(t.UpdatedAt) < keptPoll:
+	case e.staysForNeighbours(t) || len(newer) == 0 && e.servesOn(t) && (!t.Reachable || e.isNewlyStranded(t)):
 		s.stranded, s.kept = true, true
 		d.wake(e.now.Add(keptPoll))
 		changed := s.withdraw(newer)
@@ -110,6 +117,9 @@ func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decisi
 		return e.resume(s, t, d)
 	case e.isNeededPrimary(t), !slices.ContainsFunc(s.wanted, isPlacedStandby):
 		s.stranded = true
+		if e.nodes[t.NodeID].LacksOnlyDaemon() {
+			d.wake(e.now.Add(keptPoll))
+		}
 		if tasklife.In(t, tasklife.Returning) || t.Reachable != e.isReachable(t) {
 			return []*store.Task{e.strand(t)}
 		}
