@@ -301,3 +301,18 @@ func TestFollowingChangesMissesNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestNodeWithoutDaemonNamesWhatPins(t *testing.T) {
+	withRig(t, func(r *rig) {
+		db := change(r, r.service("db", 1), func(s *store.Service) { s.Spec.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}} })
+		r.save(&store.Network{Network: swarm.Network{ID: "net"}})
+		for _, task := range []*store.Task{r.first, r.task(db, 0, "running", "")} {
+			change(r, task, func(t *store.Task) {
+				t.NetworksAttachments = []swarm.NetworkAttachment{{Network: swarm.Network{ID: "net"}}}
+				t.Stranded, t.Reachable = true, true
+			})
+		}
+		change(r, r.node("n1", "down"), func(n *store.Node) { n.Responds = true })
+		r.after(time.Minute, "node_down|it keeps web.1.t000001, because db.n1.t000002 cannot move|node update --availability drain n1")
+	})
+}

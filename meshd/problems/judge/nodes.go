@@ -2,11 +2,14 @@ package judge
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/meshd/problems/catalog"
+	"github.com/meshd/meshd/orchestrator/absence"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -15,6 +18,9 @@ import (
 
 // A node may be away for restartTime while its meshd restarts, and for rebootTime if it has announced its shutdown.
 const restartTime, rebootTime = 10 * time.Second, 45 * time.Second
+
+// namedTasks limits a list of tasks in the cause of a problem.
+const namedTasks = 3
 
 func nodeJudge() Judge {
 	return Judge{
@@ -70,8 +76,10 @@ func judgePresence(c *Case, n *store.Node) {
 		f.Cause = name + " is down" + movedTasks(c, n)
 		f.Advice = "check that the machine runs, and `systemctl status meshd` and `meshctl doctor` there. If it is gone for good: " + remove
 		if n.LacksOnlyDaemon() {
-			f.Advice = "the machine responds, so its tasks keep their traffic until they are replaced. Those on a network with one that " +
-				"cannot move stay. See `systemctl status meshd` there. If it is gone for good: " + remove
+			f.Cause += keptTasks(c, n)
+			f.Advice = "the machine runs without meshd, and its tasks keep their traffic while they serve. See `systemctl status meshd` " +
+				fmt.Sprintf("there. To replace them now: `docker node update --availability drain %s`. ", ref) +
+				"If it is gone for good: " + remove
 		}
 		f.Advice += volumesAdvice(c, n)
 	case manager && n.ManagerStatus != nil && n.ManagerStatus.Reachability == swarm.ReachabilityUnreachable:
@@ -114,6 +122,31 @@ func movedTasks(c *Case, n *store.Node) string {
 		return "; 1 task has moved"
 	}
 	return fmt.Sprintf("; %d tasks have moved", moved)
+}
+
+// keptTasks returns a clause that says which tasks get no successors and why, or "" if there are none.
+func keptTasks(c *Case, n *store.Node) string {
+	survey := absence.Take(c.View)
+	var kept, pins []string
+	for t := range c.EachTaskOnNode(n.ID) {
+		if !survey.Keeps(t) {
+			continue
+		}
+		kept = append(kept, tasklife.Name(c.View, t))
+		if pin := survey.PinnedBy(t); pin != nil {
+			pins = append(pins, tasklife.Name(c.View, pin))
+		}
+	}
+	if len(kept) == 0 {
+		return ""
+	}
+	slices.Sort(kept)
+	slices.Sort(pins)
+	why := "several nodes lack meshd"
+	if len(pins) > 0 {
+		why = phrase.Some(slices.Compact(pins), namedTasks) + " cannot move"
+	}
+	return fmt.Sprintf("; it keeps %s, because %s", phrase.Some(kept, namedTasks), why)
 }
 
 func judgeFullDisk(c *Case, n *store.Node) {
