@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -187,7 +188,7 @@ func WorkerError(n Node) error {
 }
 
 // Network returns the network of the swarm with the given name or ID. It returns nil on workers and if the swarm has no such network.
-// Without a quorum, it returns the network that this manager last knew, or else the error.
+// Without a leader, it returns that error beside the network that this manager last knew, which must not be shown.
 func Network(ctx context.Context, node Node, ref string) (*store.Network, error) {
 	c, ok := ManagerOf(ctx, node)
 	if !ok {
@@ -195,10 +196,7 @@ func Network(ctx context.Context, node Node, ref string) (*store.Network, error)
 	}
 	stale := CatchUp(ctx, c)
 	n, err := KnownNetwork(ctx, node, ref)
-	if n == nil && err == nil {
-		return nil, stale
-	}
-	return n, err
+	return n, cmp.Or(err, stale)
 }
 
 // KnownNetwork is like Network, but does not wait for the latest changes.

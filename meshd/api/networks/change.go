@@ -199,7 +199,7 @@ func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 		}
 		switch {
 		case n != nil:
-		case isAmbiguous(err), err != nil && mesh:
+		case isAmbiguous(err), err != nil && (mesh || localErr != nil):
 			return err
 		case mesh && !manager:
 			return member.WorkerError(h.Node)

@@ -1,6 +1,7 @@
 package networks
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -18,8 +19,8 @@ const scopeGlobal = "global"
 // engineCreate hands the request for a network of the engine on, unless the swarm has one of that name. The request still has its body.
 func (h *Handlers) engineCreate(w http.ResponseWriter, r *http.Request, name string, body []byte) error {
 	ctx := r.Context()
-	if n, _ := member.Network(ctx, h.Node, name); n != nil && n.Spec.Name == name {
-		return nameTaken(name)
+	if n, noLeader := member.Network(ctx, h.Node, name); n != nil && n.Spec.Name == name {
+		return cmp.Or(noLeader, error(nameTaken(name)))
 	}
 	if c, ok := member.ManagerOf(ctx, h.Node); ok && c.Store().IsDraft() { // the engine would create it for real
 		return fault.New(http.StatusForbidden, "The network %s cannot be used with services. "+

@@ -1,6 +1,7 @@
 package networks_test
 
 import (
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
+	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
 func TestFullNameWinsOverID(t *testing.T) {
@@ -45,16 +47,38 @@ func TestFullNameWinsOverID(t *testing.T) {
 func TestEngineNetworksNeedNoQuorum(t *testing.T) {
 	r := apitest.New(t)
 	r.Control.WithoutLeader = time.Minute
-	r.Do("GET", "/networks", nil).Want(200, "ingress")
+	r.Do("GET", "/networks", nil).Want(200, "bridgeid")
+	r.Do("GET", "/networks?filters="+url.QueryEscape(`{"name":["new"]}`), nil).Want(200, "[")
 	r.Do("GET", "/networks/bridge", nil).Want(200, "bridgeid")
-	r.Do("GET", "/networks/new", nil).Want(404, "not found")
 	r.Do("POST", "/networks/create", `{"Name":"new"}`).Want(201, "")
-	r.Do("DELETE", "/networks/nosuch", nil).Want(404, "not found")
 	r.Do("POST", "/networks/prune", nil).Want(200, "mine")
 	if info := string(r.Do("GET", "/info", nil).Body); !strings.Contains(info, "does not have a leader") {
 		t.Errorf("the information does not name the missing leader: %s", info)
 	}
 	if n := r.Control.Barriers.Load(); n > 0 {
 		t.Errorf("%d requests have waited for the leader", n)
+	}
+}
+
+// The others may have removed the network old, and created the network new.
+func TestSwarmNetworksNeedALeader(t *testing.T) {
+	r := apitest.New(t)
+	id := apitest.Decode[struct{ ID string }](r.Do("POST", "/networks/create", `{"Name":"old","Driver":"overlay"}`)).ID
+	r.Engine.Networks = []map[string]any{{"Name": "old", "Id": "copyid", "Labels": map[string]string{netopt.Network: id}}}
+	r.Control.WithoutLeader = time.Minute
+	const noLeader = "does not have a leader"
+	for _, ref := range []string{"old", id, "copyid", "new", "new?scope=swarm"} {
+		r.Do("GET", "/networks/"+ref, nil).Want(503, noLeader)
+	}
+	r.Do("DELETE", "/networks/new", nil).Want(503, noLeader)
+	r.Do("POST", "/networks/create", `{"Name":"old"}`).Want(503, noLeader)
+	for _, filters := range []string{`{"name":["old"]}`, `{"scope":["swarm"],"name":["new"]}`, `{"driver":["overlay"],"name":["new"]}`} {
+		r.Do("GET", "/networks?filters="+url.QueryEscape(filters), nil).Want(503, noLeader)
+	}
+	r.Engine.Networks = append(r.Engine.Networks, map[string]any{"Name": "mine", "Id": "ownid", "Driver": "bridge"})
+	list := r.Do("GET", "/networks", nil)
+	list.Want(200, "ownid")
+	if strings.Contains(string(list.Body), id) || !strings.Contains(list.Header.Get("Warning"), noLeader) {
+		t.Errorf("got %s with the header %v, want only the engine's networks and a warning", list.Body, list.Header)
 	}
 }

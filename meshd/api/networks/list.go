@@ -59,7 +59,7 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	n, storeErr := member.Network(r.Context(), h.Node, ref)
-	if isAmbiguous(storeErr) {
+	if storeErr != nil {
 		return storeErr
 	}
 	localRef := ref
@@ -75,10 +75,13 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 	inSwarm := err == nil && local.Labels[netopt.Network] != ""
 	if n == nil && inSwarm { // ref may be the engine's ID
 		n, storeErr = member.Network(r.Context(), h.Node, local.Labels[netopt.Network])
+		if storeErr != nil {
+			return storeErr
+		}
 	}
 	_, manager := h.Node.Manager()
 	switch {
-	case n == nil && inSwarm && manager && storeErr == nil: // removed; the engine keeps it until its last container has been removed
+	case n == nil && inSwarm && manager: // removed; the engine keeps it until its last container has been removed
 		return fault.NotFound("network", ref)
 	case n != nil:
 		out := network.Inspect{Network: view.Network(n), Containers: map[string]network.EndpointResource{}}
@@ -107,8 +110,6 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 		wire.Reply(w, http.StatusOK, local)
 	case err == nil && scope == "":
 		return h.Engine.Forward(w, r)
-	case storeErr != nil && scope == "swarm": // otherwise "not found" lets Compose go on to create a bridge network
-		return storeErr
 	case scope == "swarm":
 		return fault.NotFound("network", ref)
 	default:
@@ -154,9 +155,13 @@ func (h *Handlers) visibleContainers(ctx context.Context, n network.Network, all
 	return all
 }
 
-// list returns the networks of the swarm, followed by those of the engine.
+// list returns the networks of the swarm, followed by those of the engine. Without a leader, it returns only the engine's, so that
+// clients such as Compose can still use those. It fails then if the request is for networks of the swarm.
 func (h *Handlers) list(w http.ResponseWriter, r *http.Request) error {
 	if !access.UserOf(r.Context()).Covers("") {
+		if err := h.catchUp(r.Context()); err != nil {
+			return err
+		}
 		out, err := h.listSwarm(r)
 		if err == nil {
 			wire.ReplyList(w, out)
@@ -171,10 +176,39 @@ func (h *Handlers) list(w http.ResponseWriter, r *http.Request) error {
 	if err == nil && (status != http.StatusOK || json.Unmarshal(body, &local) != nil) {
 		return engine.WriteResponse(w, status, header, body)
 	}
-	out, err := h.listSwarm(r)
+	engineDown, noLeader := err != nil, h.catchUp(r.Context())
+	shared, err := h.listSwarm(r)
 	if err != nil {
 		return err
 	}
+	own := ownNetworks(local)
+	if noLeader != nil {
+		if len(own) == 0 && (engineDown || len(shared) > 0 || selectsOnlySwarm(r)) {
+			return noLeader
+		}
+		shared = nil
+		wire.Warn(w, "the networks of the swarm are left out: "+noLeader.Error())
+	}
+	wire.ReplyList(w, append(shared, own...))
+	return nil
+}
+
+// catchUp waits until the store of a manager is current. It does nothing on other nodes.
+func (h *Handlers) catchUp(ctx context.Context) error {
+	if c, ok := member.ManagerOf(ctx, h.Node); ok {
+		return member.CatchUp(ctx, c)
+	}
+	return nil
+}
+
+// selectsOnlySwarm reports whether the valid filters of a request exclude all networks of the engine.
+func selectsOnlySwarm(r *http.Request) bool {
+	f, _ := wire.DecodeFilters(r.URL.Query().Get("filters"))
+	return !f.Match("scope", "local") || slices.Equal(f["driver"], []string{store.DriverOverlay})
+}
+
+// ownNetworks returns the networks of the engine that stand for none of a swarm.
+func ownNetworks(local []json.RawMessage) (own []any) {
 	for _, item := range local {
 		var n struct {
 			Driver, Scope string
@@ -182,11 +216,10 @@ func (h *Handlers) list(w http.ResponseWriter, r *http.Request) error {
 		}
 		_ = json.Unmarshal(item, &n) // the engine has sent valid JSON
 		if _, mesh := n.Labels[netopt.Network]; !mesh && n.Driver != engine.DriverMesh && n.Scope != engine.ScopeSwarm {
-			out = append(out, item)
+			own = append(own, item)
 		}
 	}
-	wire.ReplyList(w, out)
-	return nil
+	return own
 }
 
 // listSwarm returns the networks of the swarm that match the filters of a request.
@@ -217,10 +250,6 @@ func (h *Handlers) listSwarm(r *http.Request) (out []any, err error) {
 func (h *Handlers) eachSwarmNetwork(ctx context.Context, fn func(n network.Network, used bool)) error {
 	c, ok := member.ManagerOf(ctx, h.Node)
 	if ok {
-		if err := member.CatchUp(ctx, c); err != nil {
-			// Without a quorum, the list may be outdated, but it still contains the engine's networks.
-			h.Log.Warn("list of networks may be outdated", "error", err)
-		}
 		var all []*store.Network
 		var used []bool
 		c.Store().View(func(v *store.View) {

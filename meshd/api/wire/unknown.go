@@ -30,12 +30,16 @@ func WarnOfUnknown(w http.ResponseWriter, body []byte, v any) {
 	findUnknown(found, "", tree, reflect.TypeOf(v))
 	paths := slices.Sorted(maps.Keys(found))
 	for _, path := range paths[:min(len(paths), maxUnknown)] {
-		text := fmt.Sprintf("the field %.200s is ignored, because this version of meshd does not know it", path[1:])
-		w.Header().Add("Warning", warningPrefix+strconv.QuoteToASCII(text))
+		Warn(w, fmt.Sprintf("the field %.200s is ignored, because this version of meshd does not know it", path[1:]))
 	}
 }
 
-// Warnings returns the texts that WarnOfUnknown has added, for responses whose bodies have a place for them.
+// Warn adds a text to the header Warning of a response.
+func Warn(w http.ResponseWriter, text string) {
+	w.Header().Add("Warning", warningPrefix+strconv.QuoteToASCII(text))
+}
+
+// Warnings returns the texts that Warn has added, for responses whose bodies have a place for them.
 func Warnings(w http.ResponseWriter) (texts []string) {
 	for _, value := range w.Header().Values("Warning") {
 		text, err := strconv.Unquote(strings.TrimPrefix(value, warningPrefix))
