@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
-	"strings"
+	"path"
 )
 
 // State says whether a process can work.
@@ -16,7 +15,7 @@ type State int
 // The states of processes.
 const (
 	Running   State = iota // it may also sleep, or its state is unknown
-	Suspended              // by a signal, or by the freezer of its cgroup in version 2
+	Suspended              // by a signal, or by the freezer of its cgroup
 	Gone
 )
 
@@ -34,11 +33,15 @@ func StateOf(pid int) State {
 }
 
 func isFrozen(pid int) bool {
-	groups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid)) // without it, nothing says that the process is frozen
-	for line := range strings.Lines(string(groups)) {
-		if group, unified := strings.CutPrefix(strings.TrimSpace(line), "0::"); unified {
-			events, _ := os.ReadFile(filepath.Join("/sys/fs/cgroup", group, "cgroup.events"))
-			return bytes.Contains(events, []byte("frozen 1"))
+	cgroups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid)) // without it, nothing says that the process is frozen
+	for controller, dir := range eachCgroup(cgroups) {
+		file, known := map[string]string{"": "cgroup.events", "freezer": "freezer.state"}[controller]
+		if !known {
+			continue
+		}
+		text, _ := os.ReadFile(path.Join("/", dir, file))
+		if bytes.Contains(text, []byte("frozen 1")) || bytes.HasPrefix(text, []byte("FROZEN")) {
+			return true
 		}
 	}
 	return false

@@ -18,9 +18,9 @@ const inspectTimeout = 3 * time.Second
 // Inspector finds the tasks that do not serve, for a process that has no Runtime. It changes nothing.
 type Inspector struct{ api *client.Client }
 
-// NewInspector returns an Inspector for the engine at socket.
+// NewInspector returns an Inspector for an engine. socket is as in Config.
 func NewInspector(socket string) (*Inspector, error) {
-	api, err := client.New(client.WithHost(socket))
+	api, err := client.New(client.WithHost(engineAddress(socket)))
 	return &Inspector{api}, err
 }
 

@@ -124,12 +124,18 @@ type Runtime struct {
 	description, attachments, volumes engine.Signal
 }
 
+// engineAddress returns the address for a value of Config.Socket.
+func engineAddress(socket string) string {
+	if strings.Contains(socket, "://") {
+		return socket
+	}
+	return "unix://" + socket
+}
+
 // New returns a Runtime. The engine does not have to be available yet.
 func New(cfg Config) (*Runtime, error) {
 	log, driver := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), cmp.Or(cfg.Driver, "meshd")
-	if !strings.Contains(cfg.Socket, "://") {
-		cfg.Socket = "unix://" + cfg.Socket
-	}
+	cfg.Socket = engineAddress(cfg.Socket)
 	r := &Runtime{description: make(engine.Signal, 1), attachments: make(engine.Signal, 1), volumes: make(engine.Signal, 1)}
 	e, err := engine.New(cfg.Socket, func() { r.Describer.Invalidate(); r.Puller.Images().Reset(); r.logDefaults.known.Store(false) }, log)
 	if err != nil {

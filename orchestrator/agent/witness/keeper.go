@@ -47,7 +47,7 @@ type orders struct {
 type Keeper struct {
 	// Path is that of the file that names the current witness.
 	Path string
-	// Engine is the address of the engine's socket.
+	// Engine is the path of the engine's socket.
 	Engine string
 	Logger *slog.Logger
 }
