@@ -122,8 +122,9 @@ type Config struct {
 	// OpenChannel is for simulations. See notify.Config.
 	OpenChannel func(url string) (notify.Target, error)
 
-	// HostResponds reports whether a machine answers at an address. See liveness.Config.
-	HostResponds func(context.Context, netip.Addr) bool
+	// HostResponds reports whether a machine answers at an address, and DaemonResponds whether a node's meshd does. See liveness.Config.
+	HostResponds   func(context.Context, netip.Addr) bool
+	DaemonResponds func(context.Context, *store.Node) bool
 }
 
 // Open opens the raft log and the control port. Requests are served once Run is called.
@@ -156,7 +157,7 @@ func Open(cfg Config) (*Manager, error) {
 			id, addr := raft.Leader()
 			return id, addr, raft.IsLeader()
 		},
-		Members: mgr.memberAddrs, HostResponds: cfg.HostResponds,
+		Members: mgr.memberAddrs, HostResponds: cfg.HostResponds, DaemonResponds: cfg.DaemonResponds,
 	}
 	mgr.dispatcher = dispatcher.New(dispatcher.Config{
 		Config: nodes, Barrier: raft.Barrier, Electing: raft.Electing,

@@ -233,7 +233,7 @@ func (n *Node) openManager(vault *certs.Vault) (err error) {
 	n.Manager, err = manager.Open(manager.Config{
 		NodeID: n.record.NodeID, ListenAddr: n.record.ListenAddr, Addr: n.record.AdvertiseAddr.String(), Managers: n.record.Managers,
 		RaftDir: n.cfg.Dir.Raft(), Keeper: n.Keeper, Vault: n.Vault, Client: n.Client, Version: n.cfg.Version, Logger: n.log,
-		HostResponds: liveness.HostProbe(n.cfg.Ports.Gossip), Credentials: n.cfg.Credentials,
+		HostResponds: liveness.HostProbe(n.cfg.Ports.Gossip), DaemonResponds: n.daemonResponds, Credentials: n.cfg.Credentials,
 		Restic: restic.Program{Dir: n.cfg.Dir.Restic()},
 	})
 	return err

@@ -44,6 +44,8 @@ type Config struct {
 	// HostResponds reports whether a host responds although its node sends no heartbeats. Such a node is
 	// marked down only after DaemonGrace more. If it is nil, hosts are not probed.
 	HostResponds func(ctx context.Context, addr netip.Addr) bool
+	// DaemonResponds reports whether the meshd of a node responds to a request that only it can answer. It may be nil.
+	DaemonResponds func(ctx context.Context, n *store.Node) bool
 	// Heartbeat is the heartbeat period that agents are told, and the longest time without a
 	// message on a session. Default 1 s.
 	Heartbeat time.Duration

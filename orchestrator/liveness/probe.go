@@ -12,7 +12,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -61,6 +60,7 @@ func (m *Monitor) reachableHosts(ctx context.Context, now time.Time, before resp
 		probes.Go(func() {
 			if m.cfg.HostResponds(ctx, n.DataAddr) {
 				last = now
+				m.askDaemon(ctx, n, now)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -83,7 +83,7 @@ func (m *Monitor) silentNodes(now time.Time) (silent []*store.Node) {
 				return o.ID != n.ID && o.DataAddr == n.DataAddr && o.Status.State != swarm.NodeStateDown
 			}
 			expired := n.Status.State == swarm.NodeStateReady && n.DataAddr.IsValid() && now.Sub(since) > m.downAfter()
-			if expired || n.LacksOnlyDaemon() && !n.Supports(feature.Witness) && !slices.ContainsFunc(all, sharesAddr) {
+			if expired || n.LacksOnlyDaemon() && !slices.ContainsFunc(all, sharesAddr) {
 				silent = append(silent, n)
 			}
 		}

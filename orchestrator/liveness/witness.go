@@ -61,6 +61,20 @@ func (m *Monitor) handleWitness(ctx context.Context, report protocol.WitnessRepo
 	return reply, nil
 }
 
+// askDaemon lets a node's meshd stand in for a silent witness. A meshd that runs holds its witness back, also if it gets no session, as
+// when the control port is blocked or a wrong clock has made the certificates invalid.
+func (m *Monitor) askDaemon(ctx context.Context, n *store.Node, now time.Time) {
+	last := m.ledger.testimonyOf(n.ID)
+	if m.cfg.DaemonResponds == nil || !n.Supports(feature.Witness) || now.Sub(last.at) < 2*protocol.WitnessPeriod {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	if m.cfg.DaemonResponds(ctx, n) {
+		m.ledger.recordTestimony(n.ID, testimony{now, last.failed})
+	}
+}
+
 // Failed reports whether the witness of a task's node says that the task does not serve. Only the leader has all reports.
 func (m *Monitor) Failed(t *store.Task) bool {
 	return slices.Contains(m.ledger.testimonyOf(t.NodeID).failed, t.ID)

@@ -93,6 +93,22 @@ func TestResponseAloneKeepsNoTask(t *testing.T) {
 	})
 }
 
+func TestDaemonWithoutSessionProvesLife(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t)
+		w.withWitness()
+		end := time.Now().Add(time.Minute)
+		w.start(Config{
+			HostResponds:   func(context.Context, netip.Addr) bool { return true },
+			DaemonResponds: func(_ context.Context, n *store.Node) bool { return n.ID == "n2" && time.Now().Before(end) },
+		})
+		time.Sleep(time.Minute)
+		w.expectN2("while meshd responds", swarm.NodeStateDown, true)
+		time.Sleep(witnessGrace + 5*time.Second)
+		w.expectN2("afterwards", swarm.NodeStateDown, false)
+	})
+}
+
 // relayTo is a Caller that reaches a leader.
 type relayTo struct{ leader *Monitor }
 

@@ -58,7 +58,9 @@ func TestInspectorNeedsEvidence(t *testing.T) {
 	defer inspector.Close()
 	expect := func(want ...string) {
 		t.Helper()
-		eventually.True(t, fmt.Sprint("just these fail: ", want), func() bool { return slices.Equal(inspector.Failing(t.Context(), tasks), want) })
+		eventually.True(t, fmt.Sprint("just these fail: ", want), func() bool {
+			return slices.Equal(inspector.Failing(t.Context(), tasks), want)
+		})
 	}
 	expect("paused", "unhealthy", "removed", "ended", "suspended")
 	server.Close()
