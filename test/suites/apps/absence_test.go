@@ -189,13 +189,7 @@ func (s *shop) beAbsent(step int, ways []string) {
 		for node := range signals {
 			s.must(s.lab.Start(ctx, node))
 		}
-		s.require("all nodes are ready", func(context.Context) error {
-			out, err := s.try("node", "ls", "--format", "{{.Status}}")
-			if strings.Count(out, "Ready") < len(nodes) {
-				return fmt.Errorf("they are %q: %w", out, err)
-			}
-			return nil
-		})
+		s.require("all nodes are ready", func(context.Context) error { return s.countNodes("Ready", len(nodes)) })
 	})
 	if err != nil {
 		s.t.Errorf("step %d, %v for %v: %v", step, signals, lasts, err)
