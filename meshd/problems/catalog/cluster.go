@@ -12,7 +12,8 @@ const (
 	// Remedy: Bring back more than half of the managers. `meshctl doctor` says why they do not respond.
 	NoLeader = report.ReasonNoLeader
 	// NodeDown means that a node does not respond, was shut down or has left the cluster.
-	// Remedy: Check the machine, and `systemctl status meshd` there. If it is gone for good, remove it with `meshctl node rm NODE`.
+	// Remedy: Check the machine, and `systemctl status meshd` there. Drain it to replace tasks that stay there. If it is gone for good,
+	// remove it with `meshctl node rm NODE`.
 	NodeDown = "node_down"
 	// LinkBroken means that nodes reach the managers, but the network between them drops or damages packets of their tasks.
 	// Remedy: Check the routes, firewalls, VPNs and MTUs between them. `meshctl net peers NODE` shows each path.
