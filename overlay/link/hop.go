@@ -160,7 +160,7 @@ func (e *tunnelEncap) Equal(x netlink.Encap) bool {
 	return ok && *o == *e
 }
 
-// Hops lists our routes outside of the main table. It parses the messages itself, since the library decodes
+// Hops lists our routes outside of the tables main and local, which Routes lists. It parses the messages itself, since the library decodes
 // only its own kinds of encapsulation.
 func (c *Netlink) Hops() (map[HopKey]Hop, error) {
 	out := map[HopKey]Hop{}
@@ -222,5 +222,5 @@ func parseHop(b []byte) (k HopKey, h Hop, ours bool, err error) {
 		err = encap.Decode(e)
 		h.VNI, h.Node, h.From = encap.vni, encap.node, encap.from
 	}
-	return k, h, k.Table != unix.RT_TABLE_MAIN, err
+	return k, h, k.Table != unix.RT_TABLE_MAIN && k.Table != unix.RT_TABLE_LOCAL, err
 }
