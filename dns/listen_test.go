@@ -160,10 +160,10 @@ func TestRemovedAddressKeepsForwardedQueries(t *testing.T) {
 			waiting[name+" over "+network] = exchangeAsync(network, kept, name)
 		}
 	}
-	eventually.True(t, "all UDP queries are forwarded", func() bool {
+	eventually.True(t, "all queries are forwarded", func() bool {
 		s.forwards.mu.Lock()
 		defer s.forwards.mu.Unlock()
-		return s.forwards.perClient[netip.MustParseAddr("127.0.0.1")] == 3
+		return s.forwards.perClient[netip.MustParseAddr("127.0.0.1")] == 1+len(waiting)
 	})
 	for range 10 {
 		s.Set(listening(sample(up), kept, removed))

@@ -50,7 +50,10 @@ const (
 	tcpIdle = 10 * time.Second
 	// maxConns limits the TCP connections of a client. Each handles one query at a time. When all
 	// clients together have crowdedConnsAt connections, the limit is crowdedConnLimit.
-	maxConns, crowdedConnsAt, crowdedConnLimit = 256, 1024, 2
+	maxConns, crowdedConnsAt, crowdedConnLimit = 4096, 16384, 16
+	// maxLarge, crowdedLargeAt and crowdedLargeLimit are the same limits for connections that are reading or writing a message of more
+	// than largeMessage bytes. They bound the memory that clients can hold by stalling.
+	maxLarge, crowdedLargeAt, crowdedLargeLimit, largeMessage = 256, 1024, 2, 4096
 	// defaultForwards is the default of Config.Forwards.
 	defaultForwards = 1024
 	// crowdedForwardsAt and crowdedForwardLimit are the same limits for queries that wait for
@@ -69,8 +72,8 @@ type Server struct {
 	// changed wakes Run after Set has replaced the tables.
 	changed chan struct{}
 	fwd     *forwarder
-	// forwards and conns limit the forwarded queries and the TCP connections of each client.
-	forwards, conns *quota
+	// forwards, conns and large limit the forwarded queries of each client, its TCP connections, and those with a large message.
+	forwards, conns, large *quota
 	// inFlight counts forwarded queries and TCP connections. Run waits for them.
 	inFlight sync.WaitGroup
 	counters *counters
@@ -102,6 +105,8 @@ func New(cfg Config) *Server {
 	s.forwards, s.conns = newQuota(cfg.Forwards, crowdedForwardsAt, crowdedForwardLimit), newQuota(maxConns, crowdedConnsAt, crowdedConnLimit)
 	s.forwards.refused = func(limit int, client netip.Addr) { cfg.OnLimit(overlimit.DNSForwards, limit, client) }
 	s.conns.refused = func(limit int, client netip.Addr) { cfg.OnLimit(overlimit.DNSConnections, limit, client) }
+	s.large = newQuota(maxLarge, crowdedLargeAt, crowdedLargeLimit)
+	s.large.refused = s.conns.refused
 	s.fwd = &forwarder{
 		log: cfg.Logger, timeout: cfg.Timeout, gate: cfg.Gate, gateLog: rate.Sometimes{Interval: gateLogPeriod},
 		now: cfg.Clock, cache: newCache(cfg.CacheSize), health: newUpstreamHealth(), inFlight: &s.inFlight, onLimit: cfg.OnLimit,

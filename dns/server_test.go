@@ -17,6 +17,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/test/support/eventually"
 )
 
@@ -222,6 +223,59 @@ func TestForwardsAndCaches(t *testing.T) {
 	}
 	if n := asked.Load(); n != 2 {
 		t.Errorf("%d queries to the upstream for two names", n)
+	}
+}
+
+// dialMany opens TCP connections, which stay open until the end of the test.
+func dialMany(t *testing.T, addr string, n int) (conns []*mdns.Conn) {
+	t.Helper()
+	for range n {
+		conn, err := mdns.Dial("tcp", addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { conn.Close() })
+		conns = append(conns, conn)
+	}
+	return conns
+}
+
+func TestBurstOfConnectionsIsAnswered(t *testing.T) {
+	_, addr := run(t, Config{}, State{Clients: map[netip.Addr]Client{netip.MustParseAddr("127.0.0.1"): {}}})
+	for i, conn := range dialMany(t, addr, 1500) {
+		m, _, err := new(mdns.Client).ExchangeWithConn(new(mdns.Msg).SetQuestion("localhost.", mdns.TypeA), conn)
+		if err != nil || m.Rcode != mdns.RcodeSuccess {
+			t.Fatalf("connection %d: %v, %v", i, m, err)
+		}
+	}
+}
+
+func TestStalledLargeMessagesAreLimited(t *testing.T) {
+	var refused atomic.Int32
+	_, addr := run(t, Config{OnLimit: func(string, int, netip.Addr) { refused.Add(1) }}, State{})
+	for _, conn := range dialMany(t, addr, maxLarge+1) {
+		if _, err := conn.Conn.Write([]byte{0xff, 0xff}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	eventually.True(t, "one connection is closed", func() bool { return refused.Load() == 1 })
+}
+
+func TestForwardsOverTCPAreLimited(t *testing.T) {
+	asked, answer := make(chan struct{}, 1), make(chan struct{})
+	up := upstream(t, func(w mdns.ResponseWriter, r *mdns.Msg) {
+		tick.Wake(asked)
+		<-answer
+		address(w, r, "192.0.2.8")
+	})
+	defer close(answer)
+	_, addr := run(t, Config{Forwards: 1, Timeout: time.Minute}, sample(up))
+	if err := dialMany(t, addr, 1)[0].WriteMsg(new(mdns.Msg).SetQuestion("slow.test.", mdns.TypeA)); err != nil {
+		t.Fatal(err)
+	}
+	<-asked
+	if got := describe(exchange(t, "tcp", addr, "other.test.", mdns.TypeA)); got != "SERVFAIL []" {
+		t.Errorf("the second query gets %s, want SERVFAIL", got)
 	}
 }
 

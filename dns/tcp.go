@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	mdns "github.com/miekg/dns"
 )
 
 // serveTCP accepts connections until listening ends, and then closes them. As in serveUDP,
@@ -40,7 +42,7 @@ func (s *Server) answerTCP(ctx, listening context.Context, l net.Listener) error
 		s.inFlight.Go(func() {
 			defer s.conns.release(counted)
 			defer closeOnDone(listening, conn)()
-			if err := s.serveConn(ctx, conn, clientIP); err != nil && listening.Err() == nil {
+			if err := s.serveConn(ctx, conn, clientIP, counted); err != nil && listening.Err() == nil {
 				s.cfg.Logger.Debug("TCP connection closed", "client", clientIP, "error", err)
 			}
 		})
@@ -48,8 +50,8 @@ func (s *Server) answerTCP(ctx, listening context.Context, l net.Listener) error
 }
 
 // serveConn answers the queries of a TCP connection one after the other. It allocates memory for
-// the data received, not for the length announced.
-func (s *Server) serveConn(ctx context.Context, conn net.Conn, clientIP netip.Addr) error {
+// the data received, not for the length announced. counted is the client's key in the quotas.
+func (s *Server) serveConn(ctx context.Context, conn net.Conn, clientIP, counted netip.Addr) error {
 	var q query
 	var length [2]byte
 	out := make([]byte, 0, plainSize)
@@ -64,7 +66,11 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, clientIP netip.Ad
 			return err
 		}
 		n := int(binary.BigEndian.Uint16(length[:]))
-		packet, err := io.ReadAll(io.LimitReader(conn, int64(n)))
+		var packet []byte
+		err := s.transfer(counted, n, func() (err error) {
+			packet, err = io.ReadAll(io.LimitReader(conn, int64(n)))
+			return err
+		})
 		if err != nil || len(packet) < n {
 			return err
 		}
@@ -73,7 +79,7 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, clientIP netip.Ad
 		answer, client, what := s.tables.Load().answer(&q, out, packet, clientIP, true)
 		release()
 		if what == forward {
-			answer, knew = s.fwd.forward(ctx, packet, clientIP, client, tcpSize), fromUpstream
+			answer, knew = s.forwardTCP(ctx, &q, packet, clientIP, client), fromUpstream
 		}
 		if len(answer) == 0 {
 			return nil
@@ -83,10 +89,37 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, clientIP netip.Ad
 			return err
 		}
 		frame := binary.BigEndian.AppendUint16(make([]byte, 0, len(answer)+2), uint16(len(answer)))
-		if _, err := conn.Write(append(frame, answer...)); err != nil {
+		err = s.transfer(counted, len(answer), func() error {
+			_, err := conn.Write(append(frame, answer...))
+			return err
+		})
+		if err != nil {
 			return err
 		}
 	}
+}
+
+// forwardTCP returns the answer of an upstream, or SERVFAIL if too many queries of the client wait for one.
+func (s *Server) forwardTCP(ctx context.Context, q *query, packet []byte, clientIP netip.Addr, c *client) []byte {
+	if !s.forwards.acquire(clientIP) {
+		return q.errorReply(nil, mdns.RcodeServerFailure)
+	}
+	defer s.forwards.release(clientIP)
+	return s.fwd.forward(ctx, packet, clientIP, c, tcpSize)
+}
+
+var errTooManyLarge = errors.New("too many large messages are in transit")
+
+// transfer calls do, which reads or writes a message of a size, unless that exceeds the client's quota.
+func (s *Server) transfer(counted netip.Addr, size int, do func() error) error {
+	if size <= largeMessage {
+		return do()
+	}
+	if !s.large.acquire(counted) {
+		return errTooManyLarge
+	}
+	defer s.large.release(counted)
+	return do()
 }
 
 // addrOf returns the IP address of one end of a connection.
