@@ -11,7 +11,8 @@ type Containers interface {
 	Ended(vni uint32, container netip.Addr) bool
 	// Sockets visits the TCP connections of a container. It reports whether those are all that the container has.
 	Sockets(vni uint32, container netip.Addr, visit func(local, remote netip.AddrPort)) (complete bool)
-	// Probe makes a container reset those of the connections that it does not have. Each has the local end first.
+	// Probe makes a container reset those of the connections that it does not have. Each has the local end first, and
+	// the addresses of the link. It must spare a connection whose socket may have other addresses, and it may overwrite the list.
 	Probe(vni uint32, container netip.Addr, connections [][2]netip.AddrPort) error
 }
 
@@ -24,6 +25,7 @@ type Socket struct {
 }
 
 // client returns the end that identifies a connection. Rules in a container may change the other one, as for a redirected port or IPVS.
+// With source NAT they change this one too, so a missing socket is no proof by itself; see Containers.Probe.
 func (s Socket) client() netip.AddrPort {
 	if s.Accepted {
 		return s.Remote

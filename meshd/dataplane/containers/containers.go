@@ -6,9 +6,11 @@ package containers
 import (
 	"errors"
 	"net/netip"
+	"slices"
 
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/sockdiag"
 )
 
@@ -46,8 +48,17 @@ func (c Containers) Sockets(vni uint32, container netip.Addr, visit func(local, 
 }
 
 // Probe makes a container reset those of the connections that it does not have. Each has the local end first.
+//
+// It leaves out those whose source the container translates. Their sockets have other addresses, and a probe would not be translated,
+// so the kernel would reset a live connection. If they are unknown, it probes nothing.
 func (c Containers) Probe(vni uint32, container netip.Addr, connections [][2]netip.AddrPort) error {
-	_, err := c.inside(vni, container, func() error { return sockdiag.Probe(container, connections) })
+	_, err := c.inside(vni, container, func() error {
+		translated, err := nft.SourceTranslated()
+		if err != nil {
+			return err
+		}
+		return sockdiag.Probe(container, slices.DeleteFunc(connections, func(ends [2]netip.AddrPort) bool { return translated[ends] }))
+	})
 	return err
 }
 

@@ -281,3 +281,27 @@ func TestConnectionsWithoutSocketsStay(t *testing.T) {
 		t.Errorf("the connection was cut: %v", err)
 	}
 }
+
+// A task may translate the source of its connections. Its sockets then have other addresses than the tables of the nodes.
+func TestConnectionsWithSourceNATStay(t *testing.T) {
+	t.Parallel()
+	l := newLifetimeLab(t, 1)
+	defer l.blame()
+	for _, c := range l.tasks {
+		l.nft(c.ns, `add table inet t
+			add chain inet t in { type nat hook input priority 100; }; add rule inet t in tcp dport %[1]d snat ip to 198.51.100.7
+			add rule inet t in tcp dport %[1]d snat ip6 to 2001:db8:7::7
+			add chain inet t out { type nat hook postrouting priority 100; }; add rule inet t out tcp dport %[1]d masquerade to :1000-1999`, taskPort)
+	}
+	for range 20 {
+		c := l.open()
+		l.check(endings["half-closed by the client"](c)) // only such connections are checked while the table has room
+		l.check(c.works())
+	}
+	l.pass(2)
+	for _, c := range l.talks {
+		if err := c.works(); err != nil {
+			t.Errorf("%v was cut: %v", c, err)
+		}
+	}
+}
