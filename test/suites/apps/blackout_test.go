@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 // blackout is a drill whose nodes lose unsynced data. meshd has a disk of its own, so that the syncs of other programs do not hide a missing one.
@@ -67,7 +68,10 @@ func newBlackout(t *testing.T) *blackout {
 	b.must(labname.Clear(t.Context(), name))
 	images, err := filepath.EvalSymlinks(t.TempDir())
 	b.must(err)
-	t.Cleanup(func() { b.must(lab.Down(context.Background(), name, nil)) }) // it unmounts the disks
+	t.Cleanup(func() {
+		repairs.Check(t, name)
+		b.must(lab.Down(context.Background(), name, nil)) // it unmounts the disks
+	})
 	for _, n := range nodes {
 		dir := filepath.Join("/var/lib/meshd-lab", name, n)
 		b.engineDisks = append(b.engineDisks, loopDisk{filepath.Join(images, n), dir})

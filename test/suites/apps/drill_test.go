@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 const root = "../../.."
@@ -62,6 +63,7 @@ func (d *drill) start(o lab.Options, images ...string) {
 	d.must(labname.Clear(d.t.Context(), o.Name))
 	d.t.Cleanup(func() {
 		d.resuming.Wait()
+		repairs.Check(d.t, o.Name)
 		if err := lab.Down(context.Background(), o.Name, nil); err != nil {
 			d.t.Error(err)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var shopServices = []string{"web", "api", "db", "files"}
@@ -73,6 +74,7 @@ var troubles = []trouble{
 		return s.breakLink(nodes, tunnelledTCP+"@ih,464,16 set 0x1234 meta length 0", "has a wrong checksum")
 	}},
 	{"rule: DOCKER-USER misses the tasks of", func(s *shop) (string, func()) {
+		repairs.Provoke(s.t, s.lab.Name())
 		s.must(s.lab.Exec("node3", exec.Command("sh", "-c", // the chain may exist
 			"iptables -w -N DOCKER-USER; iptables -w -A DOCKER-USER -i br-+ -d 169.254.169.254 -j DROP; iptables -w -I FORWARD -j DOCKER-USER")))
 		s.awaitOnlyProblem("machine_fault", "169.254.169.254")

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/probe"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var labName = labname.Of("churn")
@@ -94,6 +95,7 @@ func (s *scene) up(bin string) error {
 		return err
 	}
 	s.t.Cleanup(func() {
+		repairs.Check(s.t, labName)
 		if s.t.Failed() {
 			s.showLogs()
 			s.t.Logf("errors:\n%s", strings.Join(s.failures, "\n"))

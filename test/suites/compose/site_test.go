@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var (
@@ -84,7 +85,10 @@ func newSite(t testing.TB, nodes int) *site {
 	must(t, os.WriteFile(dir+"/registry.yaml", []byte(registry), 0o644))
 	must(t, os.WriteFile(dir+"/boot", []byte(boot), 0o755))
 	must(t, labname.Clear(t.Context(), name))
-	t.Cleanup(func() { must(t, lab.Down(context.Background(), name, nil)) })
+	t.Cleanup(func() {
+		repairs.Check(t, name)
+		must(t, lab.Down(context.Background(), name, nil))
+	})
 	var err error
 	s.Lab, err = lab.Up(t.Context(), lab.Options{Name: name, Nodes: nodes, Bare: true, EngineBridge: true, Meshd: dir + "/boot"})
 	must(t, err)

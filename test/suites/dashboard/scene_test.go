@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var labName = labname.Of("dashboard")
@@ -60,7 +61,10 @@ func newScene(t *testing.T) *scene {
 		}
 	}
 	down()
-	t.Cleanup(down)
+	t.Cleanup(func() {
+		repairs.Check(t, labName)
+		down()
+	})
 	o := lab.Options{Name: labName, Nodes: 3, Managers: 1, Meshd: filepath.Join(bin, "meshd"), Progress: os.Stderr}
 	if s.lab, err = lab.Up(t.Context(), o); err != nil {
 		t.Fatal(err)

@@ -24,6 +24,7 @@ import (
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 // labName is the lab of TestCluster.
@@ -81,6 +82,7 @@ func (c *cluster) up(args ...string) {
 		c.t.Fatal(err)
 	}
 	c.t.Cleanup(func() {
+		repairs.Check(c.t, c.name)
 		if c.t.Failed() {
 			c.dumpLogs()
 		}

@@ -3,12 +3,15 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 // The lab is separate, since these tests damage the nodes' data plane.
@@ -213,15 +216,16 @@ func testLedFlows(t *testing.T, c *cluster) {
 
 // testRepairsAreSeen deletes a route, which must be restored and counted as a repair.
 func testRepairsAreSeen(t *testing.T, c *cluster) {
-	const repairs = `meshd_repairs_total{kind="route",part="overlay"}`
-	before := c.metric("node2", repairs)
+	const counter = `meshd_repairs_total{kind="route",part="overlay"}`
+	repairs.Provoke(t, c.name)
+	before := c.metric("node2", counter)
 	routes := c.on("node2", "ip", "route", "show", "proto", "109") // the protocol of meshd's routes, see overlay/link
 	victim, _, _ := strings.Cut(routes.out, " ")
 	if r := c.on("node2", "ip", "route", "del", victim); r.code != 0 {
 		t.Fatalf("delete the route to %q: %v", victim, r)
 	}
 	c.eventually("the route is back and counted", func() error {
-		if n := c.metric("node2", repairs); n != before+1 {
+		if n := c.metric("node2", counter); n != before+1 {
 			return fmt.Errorf("%v repairs, %v before", n, before)
 		}
 		if r := c.on("node2", "ip", "route", "show", "proto", "109"); !strings.Contains(r.out, victim+" ") {
@@ -233,6 +237,10 @@ func testRepairsAreSeen(t *testing.T, c *cluster) {
 		t.Error("the log does not contain the repair")
 	}
 	testBalancerIsRepaired(t, c)
+	said, _ := c.lab().Said("node2", time.Time{})
+	if said = slices.DeleteFunc(said, func(line string) bool { return !repairs.IsRepair(line) }); len(said) < 2 {
+		t.Errorf("package repairs recognises only %q, want the repairs of the overlay and of the load balancer", said)
+	}
 	c.eventually("there are no differences after the repairs", func() error {
 		if r := c.meshctl("node2", "net", "check"); r.code != 0 {
 			return fmt.Errorf("net check: %v", r)
@@ -243,7 +251,7 @@ func testRepairsAreSeen(t *testing.T, c *cluster) {
 
 // testBalancerIsRepaired detaches an eBPF program by removing its pin. The program must be restored.
 func testBalancerIsRepaired(t *testing.T, c *cluster) {
-	const repairs = `meshd_repairs_total{kind="program",part="balancer"}`
+	const counter = `meshd_repairs_total{kind="program",part="balancer"}`
 	pin := c.on("node2", "sh", "-c", "find /run -path '*/ipvs/v*/links/connect4' | head -1")
 	// An update of the balancer that comes before the next check also restores the program, and is not counted.
 	for range 3 {
@@ -256,7 +264,7 @@ func testBalancerIsRepaired(t *testing.T, c *cluster) {
 			}
 			return nil
 		})
-		if c.metric("node2", repairs) > 0 {
+		if c.metric("node2", counter) > 0 {
 			return
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/overlay/nft/policyfilter"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/probe"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var policyFaults = flag.Bool("e2e.policy-faults", false, "run TestPolicyFaults")
@@ -147,6 +148,7 @@ func (d policyDrill) otherDataPath() {
 
 func (d policyDrill) flushedRules() {
 	caller := d.taskOf("caller", "node2")
+	repairs.Provoke(d.t, d.name)
 	if r := d.on("node2", "nft", "flush", "ruleset"); r.code != 0 {
 		d.t.Fatal(r)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 // TestPorts tests published ports in all forms, on each address of a node, and services on networks of the engine.
@@ -244,6 +245,7 @@ func testFirewall(t *testing.T, c *cluster) {
 	}
 	rule("-D", "INPUT", "1")
 	c.answers(one + ":8800")
+	repairs.Provoke(t, c.name)
 	c.on("node1", "nft", "delete", "table", "ip", "meshd_input")
 	c.answers(one + ":8800")
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 // patience is the timeout of each wait.
@@ -67,6 +68,7 @@ func newBed(t *testing.T, name string, nodes int, images ...string) *bed {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		repairs.Check(t, name)
 		if t.Failed() {
 			b.showLogs(name)
 		}

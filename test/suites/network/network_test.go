@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var (
@@ -50,6 +51,7 @@ type world struct {
 
 func newWorld(t *testing.T) *world {
 	w := &world{site: newSite(t, 2), upstream: &upstream{}, differences: map[string][]string{}, counts: map[string]int{}}
+	repairs.Provoke(t, w.Name()) // scenes insert rules before those of meshd
 	w.subjects = w.startSubjects()
 	w.save("neighbour/compose.yaml",
 		`{services: {neighbour: {image: meshd/sample, command: [sleep, 24h]}}, networks: {default: {enable_ipv6: true}}}`)
@@ -82,8 +84,8 @@ func TestLikeDocker(t *testing.T) {
 	}
 	for _, n := range w.infos { // meshd must not fight with itself
 		said, _ := w.Said(n.Name, time.Time{})
-		if repairs := strings.Count(strings.Join(said, "\n"), "repaired the overlay"); repairs > 4*scenes {
-			t.Errorf("%s has made %d repairs: %s", n.Name, repairs, said[len(said)-1])
+		if made := strings.Count(strings.Join(said, "\n"), "repaired the overlay"); made > 4*scenes {
+			t.Errorf("%s has made %d repairs: %s", n.Name, made, said[len(said)-1])
 		}
 	}
 	t.Logf("%d cases, with each task: %v", scenes*(casesPerScene+1), w.counts)

@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var binFlag = flag.String("network.bin", need.Path("bin"), "absolute path of the directory with meshd and meshctl")
@@ -95,7 +96,10 @@ func newSite(t testing.TB, nodes int) *site {
 	need.Full(t)
 	name := labname.Of(fmt.Sprint("net", labs.Add(1)))
 	must(t, labname.Clear(t.Context(), name))
-	t.Cleanup(func() { must(t, lab.Down(context.Background(), name, nil)) })
+	t.Cleanup(func() {
+		repairs.Check(t, name)
+		must(t, lab.Down(context.Background(), name, nil))
+	})
 	l, err := lab.Up(t.Context(), lab.Options{Name: name, Nodes: nodes, Managers: 1, EngineBridge: true, Meshd: *binFlag + "/meshd"})
 	must(t, err)
 	s := &site{Lab: l, t: t, dir: t.TempDir(), client: openHost(t, "/run/netns/"+name+"-"+lab.Client)}

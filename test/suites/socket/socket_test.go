@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var (
@@ -82,7 +83,10 @@ func TestLikeEngine(t *testing.T) {
 func startLab(t *testing.T) (l *lab.Lab, nodes []lab.NodeInfo, overlay string) {
 	name := labname.Of("socket")
 	must(t, labname.Clear(t.Context(), name))
-	t.Cleanup(func() { must(t, lab.Down(context.Background(), name, nil)) })
+	t.Cleanup(func() {
+		repairs.Check(t, name)
+		must(t, lab.Down(context.Background(), name, nil))
+	})
 	l, err := lab.Up(t.Context(), lab.Options{Name: name, Nodes: 3, Managers: 2, EngineBridge: true, Meshd: *binFlag + "/meshd"})
 	must(t, err)
 	nodes, err = l.Ls(t.Context())

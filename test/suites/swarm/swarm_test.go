@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var (
@@ -46,7 +47,10 @@ type cluster struct {
 func startLab(t *testing.T, purpose string, engineSwarm bool) []lab.NodeInfo {
 	name := labname.Of(purpose)
 	must(t, labname.Clear(t.Context(), name))
-	t.Cleanup(func() { must(t, lab.Down(context.Background(), name, nil)) })
+	t.Cleanup(func() {
+		repairs.Check(t, name)
+		must(t, lab.Down(context.Background(), name, nil))
+	})
 	l, err := lab.Up(t.Context(), lab.Options{
 		Name: name, Nodes: 2, Managers: 1, EngineBridge: true, EngineSwarm: engineSwarm, Meshd: *binFlag + "/meshd",
 	})
