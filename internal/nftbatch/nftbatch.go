@@ -1,7 +1,9 @@
-// Package nftbatch sends transactions to nftables, and corrects an attribute that the library encodes wrongly.
+// Package nftbatch sends transactions to nftables, with attributes that the library lacks or encodes wrongly.
 //
 // The library (v0.3.0) writes the direction of a ct expression with four bytes instead of one. The kernel then logs a warning for each,
-// and reads only the first byte. Once a release has the fix (https://github.com/google/nftables/pull/317), Conn.Flush can replace Flush.
+// and reads only the first byte. No release has the fix yet (https://github.com/google/nftables/pull/317).
+//
+// CtAddress and MapTypes are for rules that nft(8) must be able to load again after it has listed them.
 package nftbatch
 
 import (
@@ -10,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -22,8 +25,8 @@ func SetBuffers(c *netlink.Conn) error {
 	return errors.Join(c.SetWriteBuffer(bufferSize), c.SetReadBuffer(bufferSize))
 }
 
-// Flush commits the changes in c, like c.Flush. c must be neither lasting nor have socket options.
-func Flush(c *nftables.Conn) error {
+// Flush commits the changes in c, like c.Flush. c must be neither lasting nor have socket options. types declares maps that c creates.
+func Flush(c *nftables.Conn, types ...MapTypes) error {
 	var batch []netlink.Message
 	c.TestDial = func(sent []netlink.Message) ([]netlink.Message, error) { // the library has no other way to get at its messages
 		batch = append(batch, sent...)
@@ -33,6 +36,13 @@ func Flush(c *nftables.Conn) error {
 	c.TestDial = nil
 	if err != nil || len(batch) == 0 {
 		return err
+	}
+	for _, t := range types {
+		for i := range batch {
+			if err := t.declare(&batch[i]); err != nil {
+				return err
+			}
+		}
 	}
 	return Commit(c.NetNS, batch[1:len(batch)-1]) // without the beginning and the end of the batch
 }
@@ -51,7 +61,7 @@ func Commit(netns int, requests []netlink.Message) error {
 	batch := []netlink.Message{frame(unix.NFNL_MSG_BATCH_BEGIN)}
 	for _, m := range requests {
 		if m.Header.Type == unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_NEWRULE {
-			shortenDirections(m.Data[headerSize:])
+			correct(m.Data[headerSize:])
 		}
 		flags := m.Header.Flags&^netlink.Echo | netlink.Acknowledge // each request gets exactly one answer
 		batch = append(batch, netlink.Message{Header: netlink.Header{Type: m.Header.Type, Flags: flags}, Data: m.Data})
@@ -73,16 +83,51 @@ func frame(kind netlink.HeaderType) netlink.Message {
 	}
 }
 
-// shortenDirections corrects the ct expressions of a rule in place. The three spare bytes become padding.
-func shortenDirections(rule []byte) {
+// CtAddress returns "ct original ip saddr", or the like for another direction, expr.CtKeyDST or IPv6. The keys of the library do not name
+// the IP version, so nft would list something that it cannot load. Only Flush and Commit can send the expression.
+func CtAddress(direction uint32, key expr.CtKey, v6 bool, register uint32) *expr.Ct {
+	versioned := uint32(unix.NFT_CT_SRC_IP)
+	if v6 {
+		versioned = unix.NFT_CT_SRC_IP6
+	}
+	if key == expr.CtKeyDST {
+		versioned++
+	}
+	// The library omits the direction of keys that it does not know. So the real key travels in a spare byte of the direction.
+	return &expr.Ct{Key: key, Direction: versioned<<8 | direction, Register: register}
+}
+
+// CsumOnlyFlags is the checksum type for a change that needs CsumFlags, in a header without a checksum of its own such as that of IPv6.
+// With expr.CsumTypeNone the library omits the flags, which leaves the checksums of UDP, TCP and ICMPv6 wrong. Only Flush and Commit can
+// send this type.
+const CsumOnlyFlags expr.PayloadCsumType = 0xff
+
+// correct corrects the expressions of a rule in place.
+func correct(rule []byte) {
 	for _, e := range attributes(valueOf(rule, unix.NFTA_RULE_EXPRESSIONS), unix.NFTA_LIST_ELEM) {
 		e = e[unix.SizeofNlAttr:]
-		if string(valueOf(e, unix.NFTA_EXPR_NAME)) != "ct\x00" {
-			continue
+		data := valueOf(e, unix.NFTA_EXPR_DATA)
+		switch string(valueOf(e, unix.NFTA_EXPR_NAME)) {
+		case "ct\x00":
+			shortenDirection(data)
+		case "payload\x00":
+			kind := valueOf(data, unix.NFTA_PAYLOAD_CSUM_TYPE)
+			if kind != nil && binary.BigEndian.Uint32(kind) == uint32(CsumOnlyFlags) {
+				binary.BigEndian.PutUint32(kind, uint32(expr.CsumTypeNone))
+			}
 		}
-		for _, a := range attributes(valueOf(e, unix.NFTA_EXPR_DATA), unix.NFTA_CT_DIRECTION) {
-			binary.NativeEndian.PutUint16(a, unix.SizeofNlAttr+1)
-			slices.Reverse(a[unix.SizeofNlAttr:]) // the value was in network byte order
+	}
+}
+
+// shortenDirection corrects the data of a ct expression. The three spare bytes become padding.
+func shortenDirection(data []byte) {
+	for _, a := range attributes(data, unix.NFTA_CT_DIRECTION) {
+		value := a[unix.SizeofNlAttr:]
+		binary.NativeEndian.PutUint16(a, unix.SizeofNlAttr+1)
+		slices.Reverse(value) // it was in network byte order
+
+		if key := value[1]; key != 0 { // see CtAddress
+			binary.BigEndian.PutUint32(valueOf(data, unix.NFTA_CT_KEY), uint32(key))
 		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 // Names in a container's nftables rule set.
 const (
 	tableName = "meshd-vips"
-	markChain = "mark"
+	markChain = "mark_out" // nft cannot load a saved chain with the name of a keyword, such as "mark"
 	selfChain = "self"
 )
 

@@ -120,7 +120,7 @@ func (w *writer) write(rules []rule, s ipvs.State) error {
 			if len(r.slots) == 0 && v.is(r.service.VIP) {
 				w.rule(serviceChain(i), refuse())
 			} else if len(r.slots) > 0 && v.is(r.slots[0].Addr) {
-				w.rule(serviceChain(i), t.dnat(i, r))
+				w.rule(serviceChain(i), t.dnat(r))
 			}
 		}
 		ports, vips := t.find(s.Subnets)
@@ -149,7 +149,7 @@ func (w *writer) write(rules []rule, s ipvs.State) error {
 }
 
 func flush(c *nftables.Conn) error {
-	if err := nftbatch.Flush(c); err != nil {
+	if err := nftbatch.Flush(c, slotMaps()...); err != nil {
 		return fmt.Errorf("nftables: table %s: %w", Table, err)
 	}
 	return nil

@@ -2,6 +2,7 @@ package nat
 
 import (
 	"errors"
+	"net/netip"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ipvstest"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/savedrules"
 )
 
 func TestConforms(t *testing.T) {
@@ -180,5 +182,25 @@ func TestForeignRulesAreDetected(t *testing.T) {
 		return nil
 	}); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// A machine that saves its firewall with "nft list ruleset" must be able to load it again, and the rules must then do the same.
+func TestSavedRulesLoad(t *testing.T) {
+	r := newRig(t)
+	for _, algorithm := range []ipvs.Algorithm{ipvs.Maglev, ipvs.RoundRobin} {
+		s := state(func(s *ipvs.Service) { s.Algorithm = algorithm })
+		s.MeshAddr, s.TunnelAddr = netip.MustParseAddr("10.255.0.1"), netip.MustParseAddr("192.0.2.1")
+		r.set(s)
+		saved, err := exec.Command("ip", "netns", "exec", r.node, "nft", "list", "ruleset").Output()
+		if err := errors.Join(err, savedrules.Check(string(saved))); err != nil {
+			t.Fatal(err)
+		}
+		r.sh("ip", "netns", "exec", r.node, "nft", "flush ruleset\n"+string(saved))
+	}
+	for what, to := range ways() {
+		if got := r.chosen("tcp", to); len(got) != lastBackend-client {
+			t.Errorf("%s: connections went to %v", what, got)
+		}
 	}
 }

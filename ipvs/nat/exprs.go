@@ -11,6 +11,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/nftbatch"
 	"github.com/meshd/meshd/internal/nftset"
 	"github.com/meshd/meshd/ipvs"
 )
@@ -20,8 +21,22 @@ type tables struct {
 	version
 	// ports maps (address, protocol, port), and vips addresses, to the chains of services.
 	ports, vips *nftables.Set
-	// backends maps (index of the rule, slot) to an address and a port.
-	backends *nftables.Set
+	// backends maps the slots of VIPs to an address, and targets those of published ports to an address and a port. The slots of all
+	// rules are numbered consecutively, see rule.firstSlot.
+	backends, targets *nftables.Set
+}
+
+// The names of these two maps, without the suffix of the IP version.
+const mapBackends, mapTargets = "backends", "targets"
+
+// slotMaps returns the types of the maps whose keys are slots.
+func slotMaps() (out []nftbatch.MapTypes) {
+	for _, v := range versions() {
+		out = append(out,
+			nftbatch.MapTypes{Map: mapBackends + v.name, Key: nftbatch.Number(), Value: nftbatch.Address(v.is6())},
+			nftbatch.MapTypes{Map: mapTargets + v.name, Key: nftbatch.Number(), Value: nftbatch.AddressAndPort(v.is6())})
+	}
+	return out
 }
 
 // putTables adds the maps of one IP version. The services' chains must exist.
@@ -30,11 +45,8 @@ func putTables(c *nftables.Conn, v version, rules []rule) (tables, error) {
 	if err != nil {
 		return tables{}, err
 	}
-	slot, err := nftables.ConcatSetType(nftables.TypeMark, nftables.TypeMark) // nft aborts when it lists plain integers, which have no length
-	if err != nil {
-		return tables{}, err
-	}
-	backend, err := nftables.ConcatSetType(v.kind, nftables.TypeInetService)
+	slot := nftables.TypeMark // a version of nft that ignores slotMaps would abort at plain integers, which have no length
+	target, err := nftables.ConcatSetType(v.kind, nftables.TypeInetService)
 	if err != nil {
 		return tables{}, err
 	}
@@ -45,27 +57,37 @@ func putTables(c *nftables.Conn, v version, rules []rule) (tables, error) {
 		v,
 		lookup("ports", port, nftables.TypeVerdict, true),
 		lookup("vips", v.kind, nftables.TypeVerdict, false),
-		lookup("backends", slot, backend, true),
+		lookup(mapBackends, slot, v.kind, false),
+		lookup(mapTargets, slot, target, false),
 	}
-	ports, vips, backends := t.elements(rules)
-	if err := nftset.Create(c, t.ports, ports); err != nil {
-		return t, err
+	elements := t.elements(rules)
+	for _, s := range []*nftables.Set{t.ports, t.vips, t.backends, t.targets} {
+		if err := nftset.Create(c, s, elements[s]); err != nil {
+			return t, err
+		}
 	}
-	if err := nftset.Create(c, t.vips, vips); err != nil {
-		return t, err
-	}
-	return t, nftset.Create(c, t.backends, backends)
+	return t, nil
 }
 
-// elements returns the elements of the three maps. A port that is published on a specific address has priority over one on all addresses.
-func (t tables) elements(rules []rule) (ports, vips, backends []nftables.SetElement) {
-	to := map[string]int{}
+// slotsOf returns the map that has the slots of a rule.
+func (t tables) slotsOf(r rule) *nftables.Set {
+	if r.service.Published() {
+		return t.targets
+	}
+	return t.backends
+}
+
+// elements returns the elements of the maps. A port that is published on a specific address has priority over one on all addresses.
+func (t tables) elements(rules []rule) map[*nftables.Set][]nftables.SetElement {
+	out, to := map[*nftables.Set][]nftables.SetElement{}, map[string]int{}
 	for i, r := range rules {
+		slots := t.slotsOf(r)
 		for j, b := range r.slots {
 			if !t.is(b.Addr) {
 				break
 			}
-			backends = append(backends, nftables.SetElement{Key: append(number(i), number(j)...), Val: padded(b.Addr.AsSlice(), b.Port)})
+			value := padded(b.Addr.AsSlice(), b.Port)[:slots.DataType.Bytes]
+			out[slots] = append(out[slots], nftables.SetElement{Key: number(r.firstSlot + j), Val: value})
 		}
 		for _, a := range r.nodes {
 			if !t.is(a) {
@@ -80,12 +102,12 @@ func (t tables) elements(rules []rule) (ports, vips, backends []nftables.SetElem
 	for key, i := range to {
 		e := nftables.SetElement{Key: []byte(key), VerdictData: &expr.Verdict{Kind: expr.VerdictGoto, Chain: serviceChain(i).Name}}
 		if rules[i].service.Published() {
-			ports = append(ports, e)
+			out[t.ports] = append(out[t.ports], e)
 		} else {
-			vips = append(vips, e)
+			out[t.vips] = append(out[t.vips], e)
 		}
 	}
-	return ports, vips, backends
+	return out
 }
 
 // key returns the service's key in the maps, for one of its addresses.
@@ -133,9 +155,12 @@ func (t tables) find(subnets []netip.Prefix) (ports []expr.Any, vips [][]expr.An
 
 // refuse is the rule of a VIP without a backend, since the node's ICMP errors enter no network: meta l4proto tcp reject with tcp reset.
 func refuse() []expr.Any {
+	return append(isProtocol(unix.IPPROTO_TCP), &expr.Reject{Type: unix.NFT_REJECT_TCP_RST})
+}
+
+func isProtocol(protocol byte) []expr.Any {
 	return []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: first}, &expr.Cmp{Op: expr.CmpOpEq, Register: first, Data: []byte{unix.IPPROTO_TCP}},
-		&expr.Reject{Type: unix.NFT_REJECT_TCP_RST},
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: first}, &expr.Cmp{Op: expr.CmpOpEq, Register: first, Data: []byte{protocol}},
 	}
 }
 
@@ -175,13 +200,13 @@ func notTo(a netip.Addr) []expr.Any {
 }
 
 // leaveFrom gives port forwards to other nodes this node's address as their source. Every node has the mesh address, so one without eBPF
-// could not respond to it: ip saddr MESH ct original daddr MESH oif != lo oifname != "mv*" snat to NODE.
+// could not respond to it: ip saddr MESH ct original ip daddr MESH oif != lo oifname != "mv*" snat to NODE.
 func leaveFrom(mesh, node netip.Addr) []expr.Any {
 	four := versions()[0]
 	isMesh := &expr.Cmp{Op: expr.CmpOpEq, Register: first, Data: mesh.AsSlice()}
 	return append(four.isVersion(),
 		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: four.source, Len: four.size}, isMesh,
-		&expr.Ct{Register: first, Key: expr.CtKeyDST}, isMesh,
+		four.called(), isMesh,
 		&expr.Meta{Key: expr.MetaKeyOIF, Register: first}, &expr.Cmp{Op: expr.CmpOpNeq, Register: first, Data: number(loopback)},
 		&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: first}, &expr.Cmp{Op: expr.CmpOpNeq, Register: first, Data: []byte("mv")},
 		&expr.Immediate{Register: first, Data: node.AsSlice()},
@@ -205,16 +230,23 @@ func (v version) isVersion() []expr.Any {
 	}
 }
 
-// dnat returns the rule of a service's chain: index of the rule . slot, map @backends to address and port, dnat.
-func (t tables) dnat(i int, r rule) []expr.Any {
+// called loads the destination that a connection had before its translation.
+func (v version) called() expr.Any {
+	const original = 0
+	return nftbatch.CtAddress(original, expr.CtKeyDST, v.is6(), first)
+}
+
+// dnat returns the rule of a service's chain: dnat to SLOT map @backends, or @targets for a published port.
+func (t tables) dnat(r rule) []expr.Any {
+	match, slots := t.isVersion(), t.slotsOf(r)
 	nat := &expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(t.proto), RegAddrMin: first}
 	if r.service.Published() {
 		nat.RegProtoMin, nat.Specified = first+t.size/4, true
+		match = append(match, isProtocol(byte(r.service.Protocol))...) // nft loads no translation of a port without it
 	}
-	return append(r.slot(t.version, first+1),
-		&expr.Immediate{Register: first, Data: number(i)},
-		&expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: t.backends.Name, SetID: t.backends.ID},
-		nat)
+	return slices.Concat(match, r.slot(t.version, first), []expr.Any{
+		&expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: slots.Name, SetID: slots.ID}, nat,
+	})
 }
 
 // seed is constant so that clients keep their backend when the rules change.
@@ -222,18 +254,20 @@ const seed = 0x6d657368
 
 // slot writes the slot of a new connection to a register: by the client's address, in turn, or at random.
 func (r rule) slot(v version, register uint32) []expr.Any {
-	n := uint32(len(r.slots))
+	n, offset := uint32(len(r.slots)), uint32(r.firstSlot)
 	if r.service.Affinity > 0 || r.service.Algorithm == ipvs.Maglev && r.service.Table == ipvs.DefaultTable {
 		return []expr.Any{
 			&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: v.source, Len: v.size},
-			&expr.Hash{SourceRegister: register, DestRegister: register, Length: v.size, Modulus: n, Seed: seed, Type: expr.HashTypeJenkins},
+			&expr.Hash{
+				SourceRegister: register, DestRegister: register, Length: v.size, Modulus: n, Offset: offset, Seed: seed, Type: expr.HashTypeJenkins,
+			},
 		}
 	}
 	kind := uint32(unix.NFT_NG_RANDOM)
 	if r.service.Algorithm == ipvs.RoundRobin {
 		kind = unix.NFT_NG_INCREMENTAL
 	}
-	return []expr.Any{&expr.Numgen{Register: register, Modulus: n, Type: kind}}
+	return []expr.Any{&expr.Numgen{Register: register, Modulus: n, Offset: offset, Type: kind}}
 }
 
 // hairpin returns the rule for connections of local backends to themselves. Their source becomes the address that was called: backends
@@ -256,9 +290,9 @@ func (v version) hairpin(c *nftables.Conn, rules []rule) ([]expr.Any, error) {
 		return nil, err
 	}
 	return append(v.isVersion(),
-		// The addresses are adjacent in the packet, as in the set.
-		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: v.source, Len: 2 * v.size},
+		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: v.source, Len: v.size},
+		&expr.Payload{DestRegister: first + v.size/4, Base: expr.PayloadBaseNetworkHeader, Offset: v.source + v.size, Len: v.size},
 		&expr.Lookup{SourceRegister: first, SetName: set.Name, SetID: set.ID},
-		&expr.Ct{Register: first, Key: expr.CtKeyDST}, // before translation
+		v.called(),
 		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(v.proto), RegAddrMin: first}), nil
 }

@@ -54,6 +54,8 @@ type rule struct {
 	nodes []netip.Addr
 	// slots are the backends for new connections. Each one occurs in proportion to its weight.
 	slots []ipvs.Backend
+	// firstSlot is the number of slots of all earlier rules.
+	firstSlot int
 }
 
 // maxSlots is the maximum number of slots of a service, unless it has more backends.
@@ -62,13 +64,15 @@ const maxSlots = 1024
 // rulesOf returns the rules of a state. A published port without an available backend has none: the node refuses its connections.
 func rulesOf(s ipvs.State) []rule {
 	var out []rule
+	next := 0
 	for _, svc := range s.Services {
 		if svc.VIP.IsValid() && svc.VIP.IsLoopback() {
 			continue // not supported, see doc.go
 		}
-		r := rule{service: svc, nodes: addrsOf(s, svc), slots: slots(svc)}
+		r := rule{service: svc, nodes: addrsOf(s, svc), slots: slots(svc), firstSlot: next}
 		if (len(r.slots) > 0 || !svc.Published()) && len(r.nodes) > 0 {
 			out = append(out, r)
+			next += len(r.slots)
 		}
 	}
 	return out
@@ -137,5 +141,7 @@ func versions() []version {
 		{"6", unix.NFPROTO_IPV6, nftables.TypeIP6Addr, 16, 8},
 	}
 }
+
+func (v version) is6() bool { return v.proto == unix.NFPROTO_IPV6 }
 
 func (v version) is(a netip.Addr) bool { return uint32(a.BitLen()) == 8*v.size }

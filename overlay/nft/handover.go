@@ -165,14 +165,16 @@ func (t handoverTable) addCallers(v6 bool, callers []Caller) []expr.Any {
 // unknown: ct state new,invalid.
 func unknown() []expr.Any { return rule.InState(expr.CtStateBitNEW | expr.CtStateBitINVALID) }
 
-// dup: dup to <address> device <index>.
+// dup: dup to <address> device meta length & 0 | <index>. nft would list a plain index as the device's name, and could not load a saved
+// ruleset at boot, when the device does not exist.
 func (h NextHop) dup() []expr.Any {
 	if h.Device == 0 || !h.Addr.IsValid() {
 		return nil
 	}
 	return []expr.Any{
 		&expr.Immediate{Register: 1, Data: h.Addr.AsSlice()},
-		&expr.Immediate{Register: 2, Data: binaryutil.NativeEndian.PutUint32(uint32(h.Device))},
+		&expr.Meta{Key: expr.MetaKeyLEN, Register: 2},
+		&expr.Bitwise{SourceRegister: 2, DestRegister: 2, Len: 4, Mask: make([]byte, 4), Xor: binaryutil.NativeEndian.PutUint32(uint32(h.Device))},
 		&expr.Dup{RegAddr: 1, RegDev: 2, IsRegDevSet: true},
 	}
 }

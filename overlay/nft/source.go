@@ -3,11 +3,9 @@ package nft
 import (
 	"fmt"
 	"net/netip"
-	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/google/nftables/userdata"
 
 	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/overlay/nft/table"
@@ -57,20 +55,15 @@ func PutSender(s Sender) error {
 		Name: sourceChain, Table: &nftables.Table{Name: SourceTable, Family: table.Family(s.Addr.Is6())},
 		Type: nftables.ChainTypeRoute, Hooknum: nftables.ChainHookOutput, Priority: new(*nftables.ChainPriorityRaw - 1),
 	}
-	err := table.Change("table "+SourceTable, func(c *nftables.Conn) error {
+	comment := fmt.Sprintf(senderFormat, s.Addr, s.Tunnel, s.WireGuard[0], s.WireGuard[1])
+	return table.Change("table "+SourceTable, func(c *nftables.Conn) error {
 		c.AddTable(chain.Table)
-		c.AddChain(chain)
+		c.FlushChain(c.AddChain(chain))
+		for _, match := range s.matches() {
+			table.AddRule(c, chain, comment, match, setSource(s.Addr))
+		}
 		return table.Remove(c, SourceTable, table.Family(!s.Addr.Is6()))
 	})
-	if err != nil {
-		return err
-	}
-	var rules [][]expr.Any
-	for _, match := range s.matches() {
-		rules = append(rules, slices.Concat(match, setSource(s.Addr)))
-	}
-	comment := fmt.Sprintf(senderFormat, s.Addr, s.Tunnel, s.WireGuard[0], s.WireGuard[1])
-	return table.ReplaceRules(chain, userdata.AppendString(nil, userdata.TypeComment, comment), rules)
 }
 
 // DeleteSender removes the table. A missing table is no error.

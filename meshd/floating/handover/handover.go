@@ -186,6 +186,11 @@ func (c *Carrier) change(a netip.Addr, do func(*move)) {
 
 // Start carries out moves in the background, from the first one on. After stop, their rules stay for the next daemon.
 func (c *Carrier) Start(ctx context.Context) (stop func()) {
+	if c.saved == "" && c.cfg.File != "" { // the machine may have booted with a firewall that was saved during a move
+		if err := nft.PutHandover(nil); err != nil {
+			c.cfg.Logger.Debug("cannot remove the rules of former moves", "error", err)
+		}
+	}
 	stopRun := c.wake.Start(ctx, c.run)
 	return func() {
 		stopRun()

@@ -43,6 +43,8 @@ const (
 	edgeCross  = "cross"
 	edgeSend   = "send"
 	edgeLeave  = "leave"
+	// edgeErrors accepts the ICMP errors of containers. It is not among edgeChains, because the library cannot read its rules.
+	edgeErrors = "errors"
 )
 
 func edgeChains(t *nftables.Table) []*nftables.Chain {
@@ -98,6 +100,11 @@ func PutEdge(e Edge) error {
 		}
 		for _, s := range former {
 			c.DelSet(s)
+		}
+		icmp := c.AddChain(&nftables.Chain{Name: edgeErrors, Table: t})
+		c.FlushChain(icmp)
+		for _, v6 := range []bool{false, true} {
+			table.AddRule(c, icmp, "", receivedByItself(v6), rule.Accept())
 		}
 		for _, r := range e.rules() {
 			table.AddRule(c, chains[r.chain], r.comment(), r.exprs)
@@ -193,8 +200,7 @@ func (e Edge) rules() []edgeRule {
 		add(edgeArrive, "foreign-network", "from "+s.String(), container, rule.Inside(s, rule.Source), rule.Drop())
 	}
 	add(edgeArrive, "errors", "", rule.NotFrom(rule.HostDevices), rule.Direction(rule.Reply), rule.Accept())
-	add(edgeArrive, "errors", "4", rule.IsFamily(false), rule.Direction(rule.Reply), receivedByItself(setAddrs4), rule.Accept())
-	add(edgeArrive, "errors", "6", rule.IsFamily(true), rule.Direction(rule.Reply), receivedByItself(setAddrs6), rule.Accept())
+	add(edgeArrive, "errors", "of containers", rule.Direction(rule.Reply), rule.Jump(edgeErrors))
 	for _, g := range rule.Prefixes(e.Gateways) {
 		for _, protocol := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
 			arg := fmt.Sprintf("%s %d %d", g, protocol, e.Resolver)

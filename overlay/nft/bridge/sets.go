@@ -9,6 +9,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/overlay/nft/table"
@@ -236,23 +237,25 @@ func formerSets(c *nftables.Conn) ([]*nftables.Set, error) {
 // notAllowed: iifname . ether saddr != @macs; iifname . ip saddr != @addrs4; ip6 for IPv6.
 func notAllowed(set string) []expr.Any {
 	field := rule.Source.Load(set == setAddrs6)
+	var ethernet []expr.Any // nft needs it to name the field, and cannot load the saved rule otherwise
 	if set == setMACs {
+		ethernet = rule.Meta(expr.MetaKeyIIFTYPE, expr.CmpOpEq, binaryutil.NativeEndian.PutUint16(unix.ARPHRD_ETHER))
 		field = &expr.Payload{Base: expr.PayloadBaseLLHeader, Offset: rule.EtherSource, Len: rule.EtherSize}
 	}
 	field.DestRegister = rule.AfterName
-	return []expr.Any{
+	return append(ethernet,
 		&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: rule.Register}, field,
-		&expr.Lookup{SourceRegister: rule.Register, SetName: set, Invert: true},
-	}
+		&expr.Lookup{SourceRegister: rule.Register, SetName: set, Invert: true})
 }
 
-// receivedByItself matches ICMP errors that quote a packet to an address of the interface: iifname . @th,192,32 @addrs4; @th,256,128 @addrs6 for
+// receivedByItself matches ICMP errors that quote a packet to an address of the interface: iifname . ct reply ip saddr @addrs4; ip6 for
 // IPv6. An error can quote a connection that its sender has no part in.
-func receivedByItself(set string) []expr.Any {
-	quoted := rule.QuotedDestination.Load(set == setAddrs6)
-	quoted.DestRegister = rule.AfterName
-	return []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: rule.Register}, quoted,
-		&expr.Lookup{SourceRegister: rule.Register, SetName: set},
+func receivedByItself(v6 bool) []expr.Any {
+	set := setAddrs4
+	if v6 {
+		set = setAddrs6
 	}
+	return append(rule.IsFamily(v6),
+		&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: rule.Register}, rule.QuotedServer(v6, rule.AfterName),
+		&expr.Lookup{SourceRegister: rule.Register, SetName: set})
 }

@@ -6,9 +6,9 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/google/nftables/userdata"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/internal/nftbatch"
 	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/overlay/nft/table"
 )
@@ -42,19 +42,7 @@ const (
 func CanRedirect() bool { return table.Try(RedirectTable, addRedirect, table.IPv4, table.IPv6) == nil }
 
 // PutRedirect replaces the table of one IP version.
-func PutRedirect(v6 bool) error {
-	if err := table.Put(RedirectTable, table.Family(v6), addRedirect); err != nil {
-		return err
-	}
-	fill := func(chain string, rules ...[]expr.Any) error {
-		c := &nftables.Chain{Name: chain, Table: &nftables.Table{Name: RedirectTable, Family: table.Family(v6)}}
-		return table.ReplaceRules(c, userdata.AppendString(nil, userdata.TypeComment, redirectComment), rules)
-	}
-	if err := fill(restoreChain, restoreSource(v6, unix.IPPROTO_TCP), restoreSource(v6, unix.IPPROTO_UDP), rule.Discard()); err != nil {
-		return err
-	}
-	return fill(sendChain, rule.ByLoopback(v6)) // the library cannot read the former rules, so this one shows that they are there
-}
+func PutRedirect(v6 bool) error { return table.Put(RedirectTable, table.Family(v6), addRedirect) }
 
 // DeleteRedirect removes the table. A missing table is no error.
 func DeleteRedirect(v6 bool) error { return table.Delete(RedirectTable, table.Family(v6)) }
@@ -66,16 +54,20 @@ func Redirects(v6 bool) (bool, error) {
 
 func addRedirect(c *nftables.Conn, t *nftables.Table) {
 	add := func(chain *nftables.Chain, parts ...[]expr.Any) { table.AddRule(c, chain, redirectComment, parts...) }
+	v6 := t.Family == table.IPv6
 	request := c.AddChain(&nftables.Chain{Name: requestChain, Table: t})
-	for _, r := range requestRules(t.Family == table.IPv6) {
+	for _, r := range requestRules(v6) {
 		add(request, r)
 	}
 	// With br_netfilter, a packet is translated before the load balancer sees it. So this chain comes before that of admit.go.
 	add(table.AddBase(c, t, redirectIn, nftables.ChainTypeFilter, nftables.ChainHookInput, last-1),
 		rule.Translated(), rule.Direction(rule.Original), rule.NotFromLoopback(), rule.GoTo(requestChain))
 
-	c.AddChain(&nftables.Chain{Name: restoreChain, Table: t}) // PutRedirect fills both
-	c.AddChain(&nftables.Chain{Name: sendChain, Table: t})
+	restore, send := c.AddChain(&nftables.Chain{Name: restoreChain, Table: t}), c.AddChain(&nftables.Chain{Name: sendChain, Table: t})
+	add(restore, restoreSource(v6, unix.IPPROTO_TCP))
+	add(restore, restoreSource(v6, unix.IPPROTO_UDP))
+	add(restore, rule.Discard())
+	add(send, rule.ByLoopback(v6)) // the library cannot read the former rules, so this one shows that they are there
 	marked := rule.MarkIs(^uint32(0), expr.CmpOpEq, redirectedMark)
 	add(table.AddBase(c, t, redirectBack, nftables.ChainTypeFilter, nftables.ChainHookPrerouting, *nftables.ChainPriorityConntrack+1),
 		marked, rule.GoTo(restoreChain))
@@ -112,7 +104,7 @@ func restoreSource(v6 bool, protocol byte) []expr.Any {
 		&expr.Ct{Key: expr.CtKeyPROTODST, Direction: rule.Original, Register: rule.Register},
 		&expr.Payload{
 			OperationType: expr.PayloadWrite, SourceRegister: rule.Register, Base: expr.PayloadBaseTransportHeader,
-			Offset: rule.SourcePort, Len: 2, CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
+			Offset: rule.SourcePort, Len: 2, CsumType: nftbatch.CsumOnlyFlags, CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
 		},
 	}, rule.GoTo(sendChain))
 }

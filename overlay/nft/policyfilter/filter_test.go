@@ -64,7 +64,7 @@ func TestPolicyIsRepaired(t *testing.T) {
 		"flush table ip meshd_policy",
 		"add table ip6 meshd_policy { flags dormant; }",
 		"insert rule ip meshd_policy cross accept; flush map ip meshd_policy allow_from; add element ip meshd_policy nodes { 192.0.2.1 }",
-		"delete table ip meshd_policy; add table ip meshd_policy; add set ip meshd_policy names { type inet_service; }",
+		"delete table ip meshd_policy; add table ip meshd_policy; add set ip meshd_policy known { type inet_service; }",
 		"delete chain ip meshd_policy cross",
 	} {
 		must(t, f.Set(s, nil)) // finds no difference

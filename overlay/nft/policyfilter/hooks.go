@@ -39,8 +39,6 @@ const (
 	setAudited  = "audited"
 	setGateways = "gateways"
 	setNodes    = "nodes"      // including the gateways
-	mapNames    = "names"      // to the identity of the service or container
-	mapStacks   = "stacks"     // to the identity of the stack
 	mapTo       = "allow_to"   // to the chain for connections from the address
 	mapFrom     = "allow_from" // to the chain for connections to the address
 )
@@ -75,10 +73,8 @@ func newPolicyTable(v6 bool, resolver uint16) *policyTable {
 	for _, name := range []string{setKnown, setLocal, setIngress, setGuarded, setAudited, setGateways, setNodes} {
 		t.AddSet(nftables.Set{Name: name, KeyType: t.addrType})
 	}
-	for name, value := range map[string]nftables.SetDatatype{
-		mapNames: nftables.TypeIP6Addr, mapStacks: nftables.TypeIP6Addr, mapTo: nftables.TypeVerdict, mapFrom: nftables.TypeVerdict,
-	} {
-		t.AddSet(nftables.Set{Name: name, KeyType: t.addrType, IsMap: true, DataType: value})
+	for _, name := range []string{mapTo, mapFrom} {
+		t.AddSet(nftables.Set{Name: name, KeyType: t.addrType, IsMap: true, DataType: nftables.TypeVerdict})
 	}
 	t.addHooks(resolver)
 	t.addDirection(outward, policyEnd{t.source, mapTo})
@@ -176,22 +172,15 @@ func (t *policyTable) addRefusals() {
 			CsumType: expr.CsumTypeInet, CsumOffset: tcpChecksum,
 		},
 	}, rule.MarkByConnection())
-	route.Add(rule.Prohibited(t.v6), rule.IsIn(t.quoted, setKnown), t.fromQuoted(), rule.MarkByConnection())
+	route.Add(rule.Prohibited(t.v6), t.quotesKnown(), t.fromQuoted(), rule.MarkByConnection())
+}
+
+// quotesKnown matches the ICMP errors about packets to a workload.
+func (t *policyTable) quotesKnown() []expr.Any {
+	return []expr.Any{rule.QuotedServer(t.v6, rule.Register), &expr.Lookup{SourceRegister: rule.Register, SetName: setKnown}}
 }
 
 // fromQuoted sets the source of an ICMP error to the destination of the packet that it quotes.
 func (t *policyTable) fromQuoted() []expr.Any {
-	set := rule.WriteAddr(t.v6, rule.Source)
-	if !t.v6 {
-		return []expr.Any{t.quoted, set}
-	}
-	// The checksum of ICMPv6 covers the source, but the library drops the flag that updates it (v0.3.0). So both addresses are
-	// swapped, which keeps the sum, and then the quoted one is restored with an update of the checksum.
-	const icmpChecksum = 2
-	former := *t.source
-	former.DestRegister, set.CsumFlags = rule.AfterName, 0
-	swap := expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: rule.AfterName, Base: t.quoted.Base, Offset: t.quoted.Offset, Len: t.quoted.Len}
-	restore := swap
-	restore.SourceRegister, restore.CsumType, restore.CsumOffset = rule.Register, expr.CsumTypeInet, icmpChecksum
-	return []expr.Any{&former, t.quoted, set, &swap, &restore}
+	return []expr.Any{t.quoted, rule.WriteAddr(t.v6, rule.Source)}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // policyCompiler turns a state into a table. Each closed side of a workload has a chain for each direction, which returns if a rule matches. Rules
-// name identities, so a new task changes only elements of sets.
+// name the sets of peers, so a new task changes only elements of sets.
 type policyCompiler struct {
 	*policyTable
 	ingress uint32
@@ -46,6 +46,13 @@ func compilePolicy(s policy.State, grants []policy.Grant, v6 bool, resolver uint
 	for _, w := range s.Workloads {
 		c.addWorkload(w)
 	}
+	for _, w := range s.Workloads { // all rules have added their sets by now
+		for _, set := range []string{peerSet(nameOf(w)), peerSet(stackOf(w))} {
+			for _, a := range w.Addresses {
+				c.put(set, a.Addr, "")
+			}
+		}
+	}
 	c.addRouted()
 	for _, g := range grants {
 		c.put(grantSet(g.Workload, g.Ports), g.Addr, "")
@@ -62,7 +69,10 @@ func fingerprint(text string) string {
 	return string(sum[:16])
 }
 
-func identity(p policy.Peer) string { return fingerprint(string(p.Kind) + "/" + p.Name) }
+// peerSet returns the name of the set with the addresses of a service, a container, a device or a stack. It exists if a rule needs it.
+func peerSet(p policy.Peer) string {
+	return fmt.Sprintf("peer_%x", fingerprint(string(p.Kind)+"/"+p.Name))
+}
 
 // grantSet returns the name of the set with the addresses that a workload may reach on some ports.
 func grantSet(workload string, p policy.Ports) string {
@@ -77,14 +87,12 @@ func (c policyCompiler) put(set string, a netip.Addr, value string) {
 }
 
 func (c policyCompiler) addWorkload(w *policy.Workload) {
-	name, stack, p := identity(nameOf(w)), identity(stackOf(w)), w.Policy
+	p := w.Policy
 	for _, a := range w.Addresses {
 		if !c.has(a.Addr) {
 			continue
 		}
 		c.put(setKnown, a.Addr, "")
-		c.put(mapNames, a.Addr, name)
-		c.put(mapStacks, a.Addr, stack)
 		if a.Local {
 			c.put(setLocal, a.Addr, "")
 		}
@@ -158,22 +166,19 @@ func (c policyCompiler) addRestricted(chain *table.Chain, s workloadSide) {
 
 // matchWorkload matches the peer of a rule on an overlay network. possible is false if no connection of this node can match.
 func (c policyCompiler) matchWorkload(s workloadSide, r policy.Rule) (match []expr.Any, possible bool) {
-	identities := mapNames
 	switch r.Peer.Kind {
-	case policy.Service, policy.Container, policy.Device:
-	case policy.Stack:
-		identities = mapStacks
+	case policy.Service, policy.Container, policy.Device, policy.Stack:
 	default:
 		return nil, r.Peer.Kind == policy.Any
 	}
 	if !c.local[nameOf(s.workload)] && !c.local[r.Peer] {
 		return nil, false
 	}
-	return []expr.Any{
-		s.far,
-		&expr.Lookup{SourceRegister: rule.Register, SetName: identities, DestRegister: rule.Register, IsDestRegSet: true},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: rule.Register, Data: []byte(identity(r.Peer))},
-	}, true
+	name := peerSet(r.Peer)
+	if c.Sets[name] == nil {
+		c.AddSet(nftables.Set{Name: name, KeyType: c.addrType})
+	}
+	return rule.IsIn(s.far, name), true
 }
 
 // matchExternal is like matchWorkload, for the ingress network.

@@ -9,6 +9,8 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/internal/nftbatch"
 )
 
 // Addr is the place of an IP address in a packet.
@@ -36,6 +38,12 @@ func (a Addr) Load(v6 bool) *expr.Payload {
 		p.Base, p.Offset = expr.PayloadBaseTransportHeader, icmpHeader+p.Offset
 	}
 	return p
+}
+
+// QuotedServer loads the QuotedDestination of an ICMP error in the direction Reply, from connection tracking: ct reply ip saddr. Bytes of
+// the packet have no type, so nft cannot load a saved rule that looks them up in a set of addresses. The library cannot read this rule.
+func QuotedServer(v6 bool, register uint32) expr.Any {
+	return nftbatch.CtAddress(Reply, expr.CtKeySRC, v6, register)
 }
 
 // AddrType returns the type of addresses in sets.
@@ -70,7 +78,7 @@ func Compare(field *expr.Payload, op expr.CmpOp, s netip.Prefix) []expr.Any {
 	}
 }
 
-// SetAddr replaces an address of the IP header, and updates the checksums. For IPv6, the rule needs table.ReplaceRules.
+// SetAddr replaces an address of the IP header, and updates the checksums.
 func SetAddr(to netip.Addr, a Addr) []expr.Any {
 	return []expr.Any{&expr.Immediate{Register: Register, Data: to.AsSlice()}, WriteAddr(to.Is6(), a)}
 }
@@ -80,6 +88,7 @@ func WriteAddr(v6 bool, a Addr) *expr.Payload {
 	const checksum4 = 10 // offset in the IPv4 header (RFC 791)
 	set := a.Load(v6)
 	set.OperationType, set.DestRegister, set.SourceRegister, set.CsumFlags = expr.PayloadWrite, 0, Register, unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR
+	set.CsumType = nftbatch.CsumOnlyFlags
 	if !v6 {
 		set.CsumType, set.CsumOffset = expr.CsumTypeInet, checksum4
 	}

@@ -1,0 +1,74 @@
+// Package savedrules checks that a machine can boot with the nftables rules that it has saved with "nft list ruleset".
+// nft loads all of a file or nothing, so one rule of meshd that it refuses would leave the machine without its firewall.
+package savedrules
+
+import (
+	"fmt"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+)
+
+var (
+	ourTable = regexp.MustCompile(`(?ms)^table \w+ meshd.*?^}\n`)
+	// volatile matches what changes by itself.
+	volatile = regexp.MustCompile(`expires \w+`)
+	// arriveTable matches the table whose chain is attached to the tunnel device.
+	arriveTable = regexp.MustCompile(`(?ms)^table netdev meshd_arrive.*?^}\n`)
+)
+
+// attachesLater reports whether the kernel accepts a chain for a device that does not exist yet, as it does from Linux 6.16.
+var attachesLater = sync.OnceValue(func() bool {
+	_, err := boot(`table netdev t { chain c { type filter hook ingress device "missing" priority 0; }; }`)
+	return err == nil
+})
+
+// Ours returns the tables of meshd in a listing.
+func Ours(listing string) string { return strings.Join(ourTable.FindAllString(listing, -1), "") }
+
+// Loadable returns a listing without the table that this kernel cannot load before the tunnel device exists, if there is one.
+func Loadable(listing string) string {
+	if attachesLater() {
+		return listing
+	}
+	return arriveTable.ReplaceAllString(listing, "")
+}
+
+// Check loads a listing into a new network namespace, which has no device but lo. It returns an error if nft refuses the listing, or
+// lists something else afterwards. It checks only the Loadable part.
+func Check(listing string) error {
+	listing = Loadable(listing)
+	loaded, err := boot(listing)
+	if err != nil || slices.Equal(words(listing), words(loaded)) {
+		return err
+	}
+	return fmt.Errorf("the saved rules change when they are loaded:\n%s%s", linesOnlyIn(listing, loaded, "-"), linesOnlyIn(loaded, listing, "+"))
+}
+
+// boot loads rules into a new network namespace, and lists them.
+func boot(rules string) (string, error) {
+	var complaints strings.Builder
+	cmd := exec.Command("unshare", "--net", "sh", "-c", "nft -f - && nft list ruleset")
+	cmd.Stdin, cmd.Stderr = strings.NewReader(rules), &complaints
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("the saved rules do not load: %w\n%s", err, &complaints)
+	}
+	return string(out), nil
+}
+
+// words returns the sorted words of a listing, since the elements of a set have no fixed order.
+func words(listing string) []string {
+	return slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(volatile.ReplaceAllString(listing, ""), ",", " ")))
+}
+
+func linesOnlyIn(listing, other, sign string) (out string) {
+	for line := range strings.Lines(listing) {
+		if !strings.Contains(other, line) {
+			out += sign + line
+		}
+	}
+	return out
+}
