@@ -143,7 +143,16 @@ func OwnedChains() ([]string, error) {
 
 // DenyingChains lists the packet filter's chains in which rules of others reject some packets: those
 // for packets to this machine, and those for forwarded packets.
-func DenyingChains() (input, forwarded []string, err error) { return firewall.Denials() }
+func DenyingChains() (input, forwarded []string, err error) {
+	found, err := firewall.Denials()
+	return found[firewall.PassesMarked], found[firewall.PassesForwarded], err
+}
+
+// DenyingOutputChains is like DenyingChains, for the packets that this machine sends.
+func DenyingOutputChains() ([]string, error) {
+	found, err := firewall.Denials()
+	return found[firewall.PassesSent], err
+}
 
 // OpensNodePorts reports whether some process has opened ports for other nodes on this machine.
 func OpensNodePorts() bool {

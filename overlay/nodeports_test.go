@@ -120,3 +120,28 @@ func TestFirewallKeepsTheMarksOfNodes(t *testing.T) {
 		return ping(a.ns, "10.0.1.3", 8, absence) == nil && !strings.Contains(l.sh("ip", "netns", "exec", n.ns, "nft", "list", "table", "inet", "seen"), "packets 0 ")
 	})
 }
+
+// A firewall that also drops what the node sends must pass its packets to the ports of other nodes, and nothing else.
+func TestOutputOpensForNodesOnly(t *testing.T) {
+	const closedOutput = `table inet own { chain output { type filter hook output priority 0; policy drop;
+		ct state established,related accept; oif lo accept; meta l4proto { icmp, ipv6-icmp } accept; }; }`
+	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
+		l := newLab(t, 2, env...)
+		n, peer := l.nodes[0], l.nodes[1]
+		l.echo(peer.ns)
+		l.echo(l.world)
+		l.nft(n, closedOutput)
+		n.ask(request{Op: "ports", NodePorts: NodePorts{Ports: []string{"7/udp", "4789/udp"}, From: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}})
+		eventually.True(t, "the node reaches its peer", func() bool { return udpWithin(n.ns, "192.0.2.2", 8, absence) == nil })
+		a, b := n.container().join(userNetwork(1), "10.0.1.2"), peer.container().join(userNetwork(1), "10.0.1.3")
+		l.settle(a, b)
+		l.pings(a.ns, "10.0.1.3")
+		if udpWithin(n.ns, worldAddr, 8, absence) == nil {
+			t.Error("the node reaches another machine")
+		}
+		if c, err := dial(n.ns, "tcp", "192.0.2.2:7", absence); err == nil {
+			c.Close()
+			t.Error("the node reaches a port of its peer that is not listed")
+		}
+	})
+}

@@ -64,12 +64,22 @@ func wantOpen(w object.Set, s State, host hostInfo) {
 		return
 	}
 	if containers {
-		w[object.Open{}] = firewall.Open{Resolver: s.resolver(), Published: host.admit}
+		w[object.Open{}] = firewall.Open{Resolver: s.resolver(), Published: host.admit, Answers: host.marksOutput()}
 	}
 	wantNodePorts(w, host)
 	for place, passes := range host.closed {
 		w[object.Opening{Place: place}] = passes
 	}
+}
+
+// marksOutput reports whether the host's firewall may need marks on the node's own packets. Few do, and the marks cost time for each packet.
+func (h hostInfo) marksOutput() bool {
+	for _, passes := range h.closed {
+		if passes&firewall.PassesSent != 0 {
+			return true
+		}
+	}
+	return h.keepFirewall
 }
 
 // wantUntracked keeps the tunnel's packets out of connection tracking. Behind NAT they have the address that the routes choose.
@@ -114,14 +124,20 @@ func wantForwarding(w object.Set, host hostInfo, v6 bool) {
 	}
 }
 
-// wantNodePorts marks the packets of other nodes for the rules in the host's firewall.
+// wantNodePorts marks the packets between nodes for the rules in the host's firewall.
 func wantNodePorts(w object.Set, host hostInfo) {
 	ports := slices.Clone(host.nodePorts.Ports)
 	if len(ports) == 0 {
 		return
 	}
 	for _, k := range host.keys {
-		ports = append(ports, fmt.Sprintf("%d/udp", k.Port))
+		// The list becomes the comment of each rule, and nft loads none above 128 characters.
+		if port := fmt.Sprintf("%d/udp", k.Port); !slices.Contains(ports, port) {
+			ports = append(ports, port)
+		}
+	}
+	if host.marksOutput() {
+		ports = append(ports, firewall.ToNodes)
 	}
 	if p := host.nodePorts.Public; p != 0 {
 		ports = append(ports, fmt.Sprint(p, "/", firewall.PublicTCP))

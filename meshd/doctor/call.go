@@ -9,11 +9,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // This file connects to the published port of a trial.
@@ -40,27 +42,45 @@ type CallResult struct {
 
 // Call connects to a published port of a container, until the container sends word or ctx ends.
 func Call(ctx context.Context, addr netip.AddrPort, word string) CallResult {
-	if err := awaitWord(ctx, addr, word); err != nil {
+	return caller{}.call(ctx, addr, word)
+}
+
+// CallPeer is like Call, for a port of another node. That node is being tested, so the connections also leave this one if its firewall
+// drops outgoing packets by default.
+func CallPeer(ctx context.Context, addr netip.AddrPort, word string) CallResult {
+	mark := func(_, _ string, raw syscall.RawConn) error {
+		return raw.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_MARK, wellknown.OpenMark) // few firewalls need it
+		})
+	}
+	return caller{net.Dialer{Control: mark}}.call(ctx, addr, word)
+}
+
+// caller makes the connections of one call.
+type caller struct{ dialer net.Dialer }
+
+func (c caller) call(ctx context.Context, addr netip.AddrPort, word string) CallResult {
+	if err := c.awaitWord(ctx, addr, word); err != nil {
 		return CallResult{Error: err.Error()}
 	}
-	return CallResult{LostSYN: losesSYN(ctx, addr, word)}
+	return CallResult{LostSYN: c.losesSYN(ctx, addr, word)}
 }
 
 // losesSYN reports whether all of several connections to a working port repeat their SYN. One may do so by chance.
-func losesSYN(ctx context.Context, addr netip.AddrPort, word string) bool {
+func (c caller) losesSYN(ctx context.Context, addr netip.AddrPort, word string) bool {
 	repeated := make([]bool, 4)
 	var calls sync.WaitGroup
 	for i := range repeated {
-		calls.Go(func() { repeated[i], _ = callOnce(ctx, addr, word) })
+		calls.Go(func() { repeated[i], _ = c.callOnce(ctx, addr, word) })
 	}
 	calls.Wait()
 	return !slices.Contains(repeated, false)
 }
 
-func awaitWord(ctx context.Context, addr netip.AddrPort, word string) error {
-	_, err := callOnce(ctx, addr, word)
+func (c caller) awaitWord(ctx context.Context, addr netip.AddrPort, word string) error {
+	_, err := c.callOnce(ctx, addr, word)
 	for err != nil && tick.Sleep(ctx, tryPause) {
-		_, next := callOnce(ctx, addr, word)
+		_, next := c.callOnce(ctx, addr, word)
 		if end, limited := ctx.Deadline(); next != nil && limited && time.Until(end) <= 0 {
 			break // an attempt that was cut short would make a closed port look like a filtered one
 		}
@@ -72,10 +92,10 @@ func awaitWord(ctx context.Context, addr netip.AddrPort, word string) error {
 // callTime is the timeout of one attempt. It leaves time for a second one, since the first may be too early.
 const callTime = 1500 * time.Millisecond
 
-func callOnce(ctx context.Context, addr netip.AddrPort, word string) (repeatedSYN bool, err error) {
+func (c caller) callOnce(ctx context.Context, addr netip.AddrPort, word string) (repeatedSYN bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr.String())
+	conn, err := c.dialer.DialContext(ctx, "tcp", addr.String())
 	if err != nil {
 		return false, err
 	}

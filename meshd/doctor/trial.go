@@ -43,8 +43,8 @@ type Trial struct {
 	Self   CallResult
 	SelfAt netip.AddrPort
 	Calls  []PortCall
-	// Input and Forward are the firewall's chains with rules that refuse packets.
-	Input, Forward []string
+	// Input, Forward and Output are the firewall's chains with rules that refuse packets.
+	Input, Forward, Output []string
 }
 
 // PortCall is the result of a connection from another node to the published port.
@@ -105,7 +105,7 @@ func (t Trial) names() Finding {
 	const check = "names"
 	switch {
 	case t.Tried.Own != "":
-		return problem(check, ruleAdvice(t.Input, fmt.Sprintf("packets from containers (interfaces mv*) to UDP and TCP port %d of this machine", t.Resolver.Port()), "see journalctl -u meshd"),
+		return problem(check, t.resolverAdvice(),
 			"a container does not get the cluster's names from this node's resolver at %s: %s", t.Resolver, t.Tried.Own)
 	case len(t.Servers) == 0:
 		return passed(check, "a container resolves the cluster's names; others were not tested, since /etc/resolv.conf has no name server")
@@ -117,6 +117,18 @@ func (t Trial) names() Finding {
 	}
 	return problem(check, "see journalctl -u meshd",
 		"a container resolves only the cluster's names, though the name servers %s respond to this machine: %s", phrase.List(t.Servers), t.Tried.Outside)
+}
+
+// resolverAdvice returns the advice for queries that get no answer. Rules may refuse the queries or the answers.
+func (t Trial) resolverAdvice() string {
+	var allow []string
+	if len(t.Input) > 0 {
+		allow = append(allow, fmt.Sprintf("packets from containers (interfaces mv*) to UDP and TCP port %d of this machine", t.Resolver.Port()))
+	}
+	if len(t.Output) > 0 {
+		allow = append(allow, "untracked packets from UDP and TCP port 53 of this machine to containers (interfaces mv*)")
+	}
+	return ruleAdvice(slices.Concat(t.Input, t.Output), strings.Join(allow, ", and "), "see journalctl -u meshd")
 }
 
 func (t Trial) egress() Finding {
@@ -148,7 +160,8 @@ const checkPublished = "published ports"
 // publishedFault finds what is wrong with the published port on this machine itself.
 func (t Trial) publishedFault() (f Finding, fails bool) {
 	if t.Self.Error != "" && t.SelfAt.IsValid() {
-		return problem(checkPublished, ruleAdvice(t.Input, "this machine to reach its own addresses", "see meshctl net check"),
+		advice := ruleAdvice(slices.Concat(t.Input, t.Output), "this machine to reach its own addresses", "see meshctl net check")
+		return problem(checkPublished, advice,
 			"this machine does not reach a container at its own address %s: %s", t.SelfAt, t.Self.Error), true
 	}
 	for _, c := range append([]PortCall{{"this machine", t.Self}}, t.Calls...) {

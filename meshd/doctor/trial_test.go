@@ -30,6 +30,8 @@ func TestTrialFindings(t *testing.T) {
 		{"well", "egress", func(*Trial) {}, OK, "reaches 192.0.2.1", ""},
 		{"well", "published ports", func(*Trial) {}, OK, "two reaches a container at 192.0.2.9:20001", ""},
 		{"resolver out of reach", "names", func(t *Trial) { t.Tried.Own, t.Tried.Outside = "i/o timeout", "i/o timeout" }, Problem, "10.255.0.1:7953: i/o timeout", "port 7953 of this machine: rules that refuse packets are in inet strict in"},
+		{"answers refused", "names", func(t *Trial) { t.Tried.Own, t.Input, t.Output = "i/o timeout", nil, []string{"inet strict out"} },
+			Problem, "i/o timeout", "port 53 of this machine to containers (interfaces mv*): rules that refuse packets are in inet strict out."},
 		{"no servers", "names", func(t *Trial) { t.Servers = nil }, OK, "others were not tested", ""},
 		{"dead server", "names", func(t *Trial) { t.Tried.Outside, t.Silent = "server misbehaving", t.Servers }, Problem, "do not respond to it: 192.0.2.53:53", "/etc/resolv.conf"},
 		{"resolver asks nobody", "names", func(t *Trial) { t.Tried.Outside = "server misbehaving" }, Problem, "respond to this machine: server misbehaving", "journalctl"},

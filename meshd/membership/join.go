@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 
 	"github.com/containerd/errdefs"
@@ -69,19 +70,23 @@ func (m *Membership) Join(ctx context.Context, r swarm.JoinRequest) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, node.StartTimeout)
 	defer cancel()
+	m.openFirewallTo(ctx, r.RemoteAddrs)
 	in, via, err := joinAny(ctx, r.RemoteAddrs, m.cfg.Ports.Control, token, admission.Candidate{
 		Token: r.JoinToken, Description: desc, Availability: r.Availability,
 		Addr: rec.AdvertiseAddr.String(), DataAddr: rec.DataAddr,
 	})
 	if err != nil {
+		m.cfg.Firewall.Leave()
 		return m.explainFirewall(ctx, r.RemoteAddrs, m.explainPort(r.RemoteAddrs, err))
 	}
 	rec.NodeID, rec.ClusterID, rec.Managers, rec.DataPathPort = in.NodeID, in.ClusterID, in.Managers, in.DataPathPort
 	rec.GossipPort, rec.WireGuardPort, rec.Hardware = in.GossipPort, in.WireGuardPort, m.cfg.HardwareID
 	k, err := certs.Create(m.cfg.Dir.Certificates(), in.KeyPEM, in.CertPEM, in.RootPEM)
 	if err != nil {
+		m.cfg.Firewall.Leave()
 		return fmt.Errorf("save the node's certificate: %w", err)
 	}
+	m.cfg.Firewall.Join(m.cfg.Ports, append([]swarm.Peer{{Addr: via}}, in.Managers...)) // openJoined calls the other managers
 	n, err := m.openJoined(ctx, rec, k, via)
 	if err != nil {
 		if err := node.Withdraw(ctx, k, append([]swarm.Peer{{Addr: via}}, in.Managers...)); err != nil {
@@ -103,6 +108,19 @@ func (m *Membership) Join(ctx context.Context, r swarm.JoinRequest) error {
 	m.log.Info("joined swarm", "cluster", rec.ClusterID, "node", rec.NodeID, "address", rec.AdvertiseAddr)
 	m.warn(append(portWarnings(rec, n.Ports()), addressWarnings(rec, in.From)...))
 	return nil
+}
+
+// openFirewallTo lets this machine call managers, in case its firewall drops outgoing connections by default.
+func (m *Membership) openFirewallTo(ctx context.Context, managers []string) {
+	var peers []swarm.Peer
+	for _, manager := range managers {
+		host, port, _ := machine.SplitPort(manager, m.cfg.Ports.Control) // joinAny reports both errors
+		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+		for _, a := range addrs {
+			peers = append(peers, swarm.Peer{Addr: netip.AddrPortFrom(a.Unmap(), port).String()})
+		}
+	}
+	m.cfg.Firewall.Join(m.cfg.Ports, peers)
 }
 
 // openJoined opens a node that the manager at via has accepted, unless it could not work in that swarm.

@@ -14,3 +14,6 @@ const (
 
 // RangeMark is the upper byte of the mark of packets between a network and its routed ranges. The other bytes are the VNI.
 const RangeMark = 0x32000000
+
+// OpenMark are the bits of the mark with which packets pass a host's firewall that drops them by default ('M').
+const OpenMark = 0x4d000000

@@ -145,5 +145,5 @@ func ServeNode(w http.ResponseWriter, r *http.Request) {
 func call(ctx context.Context, to netip.AddrPort, word string) doctor.CallResult {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	return doctor.Call(ctx, to, word)
+	return doctor.CallPeer(ctx, to, word)
 }

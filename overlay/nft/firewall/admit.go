@@ -47,7 +47,9 @@ const (
 func CanAdmit() bool { return table.Try(AdmitTable, admitRules(nil), table.IPv4, table.IPv6) == nil }
 
 // PutAdmit replaces the table of one IP version.
-func PutAdmit(v6 bool) error { return putWithSocket(AdmitTable, table.Family(v6), admitRules) }
+func PutAdmit(v6 bool) error {
+	return trySocket(func(socket []expr.Any) error { return table.Put(AdmitTable, table.Family(v6), admitRules(socket)) })
+}
 
 // DeleteAdmit removes the table. A missing table is no error.
 func DeleteAdmit(v6 bool) error { return table.Delete(AdmitTable, table.Family(v6)) }
@@ -63,13 +65,13 @@ const admitComment = "published ports, 3"
 // filler adds the chains of a table.
 type filler = func(*nftables.Conn, *nftables.Table)
 
-// putWithSocket replaces a table whose rules get hasSocket, or nothing on a kernel that lacks it. Without that match, a peer that a former
+// trySocket calls put with hasSocket, or with nothing on a kernel that lacks it. Without that match, a peer that a former
 // program of the node has called cannot call the published port for as long as it keeps trying.
-func putWithSocket(name string, family nftables.TableFamily, rules func(socket []expr.Any) filler) error {
-	if table.Put(name, family, rules(hasSocket())) == nil {
+func trySocket(put func(socket []expr.Any) error) error {
+	if put(hasSocket()) == nil {
 		return nil
 	}
-	return table.Put(name, family, rules(nil))
+	return put(nil)
 }
 
 // hasSocket matches packets that a socket of the node would get.

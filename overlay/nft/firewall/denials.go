@@ -9,19 +9,19 @@ import (
 	"github.com/google/nftables"
 )
 
-// Denials lists the chains of other programs that reject some packets: those for packets to the node, and
-// those for forwarded packets. It omits Docker's own chains.
-func Denials() (input, forwarded []string, err error) {
+// Denials lists the chains of other programs that reject some packets, by the kind of packets that they see.
+// It omits Docker's own chains.
+func Denials() (map[Passes][]string, error) {
 	found := map[Opening]Passes{}
 	c := new(nftables.Conn)
 	chains, err := c.ListChains()
 	if err != nil {
-		return nil, nil, fmt.Errorf("nftables: list chains: %w", err)
+		return nil, fmt.Errorf("nftables: list chains: %w", err)
 	}
 	for _, t := range foreignTables(chains) {
 		rules, err := t.read(c)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		bases := t.bases()
 		if t.hasUserChain(bases) {
@@ -36,20 +36,21 @@ func Denials() (input, forwarded []string, err error) {
 			rules.denials(name, base, found, l.opening)
 		}
 	})
+	out := map[Passes][]string{}
 	for o, p := range found {
 		if strings.HasPrefix(o.Chain, "DOCKER") && o.Chain != userChain {
 			continue
 		}
-		if p&PassesMarked != 0 {
-			input = append(input, o.String())
-		}
-		if p&PassesForwarded != 0 {
-			forwarded = append(forwarded, o.String())
+		for _, kind := range []Passes{PassesMarked, PassesForwarded, PassesSent} {
+			if p&kind != 0 {
+				out[kind] = append(out[kind], o.String())
+			}
 		}
 	}
-	slices.Sort(input)
-	slices.Sort(forwarded)
-	return input, forwarded, err
+	for _, names := range out {
+		slices.Sort(names)
+	}
+	return out, err
 }
 
 // denials adds to found the chains that can reject a packet which enters the ruleset at chain.

@@ -20,7 +20,11 @@ func TestDenials(t *testing.T) {
 		chain unused { drop; }
 	}`)
 	f.sh("nft", "table ip shut { chain in { type filter hook input priority 0; policy drop; }; }")
-	input, forwarded, err := Denials()
+	found, err := Denials()
+	input, forwarded := found[PassesMarked], found[PassesForwarded]
+	if want := []string{"inet strict out"}; !slices.Equal(found[PassesSent], want) {
+		t.Errorf("output: %q, want %q", found[PassesSent], want)
+	}
 	if want := []string{"inet strict more", "ip shut in"}; err != nil || !slices.Equal(input, want) {
 		t.Errorf("input: %q, %v; want %q", input, err, want)
 	}

@@ -116,7 +116,7 @@ func parseLegacy(text string) (ruleset, map[string]baseChain) {
 
 func parseLegacyWith(text string, summarise func(words []string) step) (ruleset, map[string]baseChain) {
 	rules, bases := ruleset{}, map[string]baseChain{}
-	passes := map[string]Passes{"INPUT": PassesMarked, forwardChain: PassesForwarded}
+	passes := map[string]Passes{"INPUT": PassesMarked, forwardChain: PassesForwarded, "OUTPUT": PassesSent}
 	for line := range strings.Lines(text) {
 		words, err := shlex.Split(line)
 		if err != nil || len(words) < 2 {

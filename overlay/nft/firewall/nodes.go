@@ -18,10 +18,12 @@ import (
 )
 
 // NodesTable gives the mark of OpenTable to what other nodes send to the ports of this one, so that a firewall accepts these packets
-// from them and from nobody else. It is a table of its own because a node needs it before it knows any network.
+// from them and from nobody else. It can also mark what this node sends to their ports. It is a table of its own because a node needs it
+// before it knows any network.
 const NodesTable = "meshd_nodes"
 
-const nodesPorts = "ports"
+// The chains for packets from and to other nodes.
+const portsIn, portsOut = "ports", "ports_out"
 
 // NodePorts lists ports as firewalls write them, with spaces between them: "2377/tcp 4789/udp".
 type NodePorts string
@@ -31,6 +33,8 @@ const (
 	PublicTCP, PublicUDP = "public", "public-udp"
 	// FromVPN stands in place of a port for all that the gateway for devices has let pass.
 	FromVPN = "vpn"
+	// ToNodes stands in place of a port, and says that packets to other nodes are marked as well.
+	ToNodes = "out"
 )
 
 func nodesTable() *nftables.Table {
@@ -44,7 +48,7 @@ func nodesSet(v6 bool) *nftables.Set {
 	return &nftables.Set{Table: nodesTable(), Name: "nodes4", KeyType: nftables.TypeIPAddr}
 }
 
-// PutNodePorts replaces the rules in one transaction. The nodes stay.
+// PutNodePorts replaces the rules. The nodes stay.
 func PutNodePorts(p NodePorts) error {
 	// A node's address counts only on the device that leads to the node. Anybody can forge it on a public one.
 	if putNodePorts(p, rule.ReversePath(expr.CmpOpNeq)) == nil {
@@ -54,44 +58,80 @@ func PutNodePorts(p NodePorts) error {
 }
 
 func putNodePorts(p NodePorts, reversePath []expr.Any) error {
-	return table.Change("table "+NodesTable, func(c *nftables.Conn) error {
-		t := c.AddTable(nodesTable())
-		mark, unmark := addMarkChains(c, t)
-		ports := c.AddChain(&nftables.Chain{Name: nodesPorts, Table: t})
-		for _, ch := range []*nftables.Chain{mark, unmark, ports} {
-			c.FlushChain(ch)
-		}
-		for port := range strings.FieldsSeq(string(p)) {
-			if port == FromVPN {
-				table.AddRule(c, mark, string(p), rule.From(wellknown.VPNLink), setMark(openMark), rule.Accept())
-				continue
-			}
-			text, network, _ := strings.Cut(port, "/")
-			number, err := strconv.ParseUint(text, 10, 16)
-			if err != nil {
-				return fmt.Errorf("port %s: %w", port, err)
-			}
-			protocol := byte(unix.IPPROTO_UDP)
-			if network == "tcp" || network == PublicTCP {
-				protocol = unix.IPPROTO_TCP
-			}
-			if network == PublicTCP || network == PublicUDP {
-				table.AddRule(c, mark, string(p), rule.PortOf(protocol, rule.DestinationPort, uint16(number)), setMark(openMark), rule.Accept())
-				continue
-			}
-			table.AddRule(c, ports, string(p), rule.PortOf(protocol, rule.DestinationPort, uint16(number)), reversePath, setMark(openMark), rule.Accept())
-		}
+	rules, err := p.rules(reversePath)
+	if err != nil {
+		return err
+	}
+	return putMarks(NodesTable, string(p), func(w *marksWriter) error {
 		for _, v6 := range []bool{false, true} {
-			set := nodesSet(v6)
-			if err := nftset.Create(c, set, nil); err != nil {
+			if err := nftset.Create(w.conn, nodesSet(v6), nil); err != nil {
 				return err
 			}
-			table.AddRule(c, mark, string(p), rule.IsFamily(v6), rule.IsIn(rule.Source.Load(v6), set.Name), rule.GoTo(nodesPorts))
 		}
-		table.AddRule(c, mark, string(p), rule.From(rule.WireGuardDevices), rule.GoTo(nodesPorts))
-		table.AddRule(c, unmark, string(p), clearMark())
+		chains := []*nftables.Chain{w.chain(portsIn), w.incoming()}
+		if p.toNodes() {
+			chains = append(chains, w.chain(portsOut), w.outgoing())
+		}
+		for _, ch := range chains {
+			for _, exprs := range rules[ch.Name] {
+				w.add(ch, exprs)
+			}
+		}
 		return nil
 	})
+}
+
+func (p NodePorts) toNodes() bool { return slices.Contains(strings.Fields(string(p)), ToNodes) }
+
+// rules returns the rules that mark packets, by chain. It includes those for packets to other nodes, also without ToNodes.
+func (p NodePorts) rules(reversePath []expr.Any) (map[string][][]expr.Any, error) {
+	out := map[string][][]expr.Any{}
+	add := func(chain string, parts ...[]expr.Any) { out[chain] = append(out[chain], slices.Concat(parts...)) }
+	pass := append(setMark(openMark), rule.Accept()...)
+	for port := range strings.FieldsSeq(string(p)) {
+		if port == FromVPN {
+			add(markIn, rule.From(wellknown.VPNLink), pass)
+		}
+		if port == FromVPN || port == ToNodes {
+			continue
+		}
+		text, network, _ := strings.Cut(port, "/")
+		number, err := strconv.ParseUint(text, 10, 16)
+		if err != nil {
+			return nil, fmt.Errorf("port %s: %w", port, err)
+		}
+		protocol := byte(unix.IPPROTO_UDP)
+		if network == "tcp" || network == PublicTCP {
+			protocol = unix.IPPROTO_TCP
+		}
+		toPort := rule.PortOf(protocol, rule.DestinationPort, uint16(number))
+		if network == PublicTCP || network == PublicUDP {
+			add(markIn, toPort, pass)
+			continue
+		}
+		add(portsIn, toPort, reversePath, pass)
+		add(portsOut, toPort, pass)
+		if protocol == unix.IPPROTO_UDP { // a peer may have another port for WireGuard
+			add(portsOut, rule.UDPPort(rule.SourcePort, uint16(number)), pass)
+		}
+	}
+	for _, v6 := range []bool{false, true} {
+		add(markIn, rule.IsFamily(v6), rule.IsIn(rule.Source.Load(v6), nodesSet(v6).Name), rule.GoTo(portsIn))
+		add(markOut, rule.IsFamily(v6), rule.IsIn(rule.Destination.Load(v6), nodesSet(v6).Name), rule.GoTo(portsOut))
+	}
+	add(markIn, rule.From(rule.WireGuardDevices), rule.GoTo(portsIn))
+	add(markOut, rule.To(rule.WireGuardDevices), rule.GoTo(portsOut))
+	return out, nil
+}
+
+// count returns the number of rules that PutNodePorts creates, including those that remove the mark.
+func (p NodePorts) count() int {
+	rules, _ := p.rules(nil) // invalid ports have no rules
+	n := len(rules[markIn]) + len(rules[portsIn]) + 1
+	if p.toNodes() {
+		n += len(rules[markOut]) + len(rules[portsOut]) + 1
+	}
+	return n
 }
 
 // DeleteNodePorts removes the table with its nodes. A missing table is no error.
@@ -111,14 +151,12 @@ func changeNode(a netip.Addr, do func(*nftables.Conn, *nftables.Set, []nftables.
 
 // NodesOf reads the table. there says that it exists. p is empty if the rules differ from what PutNodePorts creates.
 func NodesOf() (p NodePorts, nodes []netip.Addr, there bool, err error) {
-	found, err := table.Comments(NodesTable, table.INet, openFirst, openLast, nodesPorts)
-	if found == nil {
+	comment, rules, there, err := readMarks(NodesTable, portsIn, portsOut)
+	if !there {
 		return "", nil, false, err
 	}
-	comments := slices.Concat(found...)
-	const otherRules = 4 // beside one for each port
-	if count := len(comments); len(slices.Compact(comments)) == 1 && count == len(strings.Fields(comments[0]))+otherRules {
-		p = NodePorts(comments[0])
+	if rules == NodePorts(comment).count() {
+		p = NodePorts(comment)
 	}
 	for _, v6 := range []bool{false, true} {
 		list, _ := new(nftables.Conn).GetSetElements(nodesSet(v6)) // a missing set has no elements

@@ -39,8 +39,7 @@ func Read() (Defaults, error) {
 	return f, f.addLegacy()
 }
 
-// foreignTable is a table of another program with a chain that decides about packets to the node or forwarded
-// ones.
+// foreignTable is a table of another program with a chain that decides about packets to, from or through the node.
 type foreignTable struct {
 	*nftables.Table
 	chains []*nftables.Chain
@@ -82,6 +81,8 @@ func decides(ch *nftables.Chain) Passes {
 		return PassesMarked
 	case *ch.Hooknum == *nftables.ChainHookForward:
 		return PassesForwarded
+	case *ch.Hooknum == *nftables.ChainHookOutput:
+		return PassesSent
 	}
 	return 0
 }

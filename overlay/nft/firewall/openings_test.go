@@ -180,7 +180,7 @@ func TestOpeningsInNftables(t *testing.T) {
 
 func TestOpenTable(t *testing.T) {
 	newFirewall(t, false)
-	for _, want := range []Open{{Resolver: 7953}, {Resolver: 53, Published: true}} {
+	for _, want := range []Open{{Resolver: 7953}, {Resolver: 53, Published: true, Answers: true}, {Resolver: 53}} {
 		if err := PutOpen(want); err != nil {
 			t.Fatal(err)
 		}
@@ -194,6 +194,17 @@ func TestOpenTable(t *testing.T) {
 	if _, there, err := OpenOf(); err != nil || there {
 		t.Errorf("after it was deleted: %t, %v", there, err)
 	}
+}
+
+func TestOutputChainIsOpened(t *testing.T) {
+	eachVariant(t, func(f *firewall) {
+		f.tables("-P OUTPUT DROP")
+		f.tables("-A OUTPUT -p tcp -m tcp --dport 25 -j DROP")
+		f.settles()
+		if got, want := f.chain("OUTPUT"), "-p tcp -m tcp --dport 25 -j DROP\n"+marks; got != want {
+			f.t.Errorf("OUTPUT:\n%s\nwant:\n%s", got, want)
+		}
+	})
 }
 
 // Newer versions of firewalld own their table, and the kernel rejects changes by other programs.

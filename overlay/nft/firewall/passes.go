@@ -18,6 +18,8 @@ const (
 	PassesMarked Passes = 1 << iota
 	// PassesForwarded are packets from or to containers.
 	PassesForwarded
+	// PassesSent are packets from the node that OpenTable marks.
+	PassesSent
 )
 
 // openingRule is one of our rules in chains of others, in the syntax of iptables.
@@ -31,7 +33,7 @@ func openingDevice(option, prefix string) openingRule {
 
 // rules returns the rules that a chain needs.
 func (p Passes) rules() (out []openingRule) {
-	if p&PassesMarked != 0 {
+	if p&(PassesMarked|PassesSent) != 0 {
 		out = append(out, openingMarked)
 	}
 	if p&PassesForwarded != 0 {

@@ -29,17 +29,18 @@ const (
 	userComment = "DOCKER-USER, 1"
 )
 
-// PutUserMarks replaces UserTable.
-func PutUserMarks() error { return putWithSocket(UserTable, table.INet, markRules) }
+// PutUserMarks replaces the rules of UserTable.
+func PutUserMarks() error { return trySocket(putUserMarks) }
 
-func markRules(socket []expr.Any) filler {
-	return func(c *nftables.Conn, t *nftables.Table) {
-		mark := table.AddBase(c, t, openFirst, nftables.ChainTypeFilter, nftables.ChainHookInput, *nftables.ChainPriorityMangle+1)
-		table.AddRule(c, mark, userComment, toAdmit(), rule.Direction(rule.Reply), socket, rule.Accept())
-		table.AddRule(c, mark, userComment, toAdmit(), setBits(userMark, userMark))
-		unmark := table.AddBase(c, t, openLast, nftables.ChainTypeFilter, nftables.ChainHookInput, last-2)
-		table.AddRule(c, unmark, userComment, toAdmit(), rule.MarkIs(userMark, expr.CmpOpEq, userMark), setBits(userMark, 0))
-	}
+func putUserMarks(socket []expr.Any) error {
+	return putMarks(UserTable, userComment, func(w *marksWriter) error {
+		mark := w.base(markIn, nftables.ChainHookInput, beforeFilters)
+		w.add(mark, toAdmit(), rule.Direction(rule.Reply), socket, rule.Accept())
+		w.add(mark, toAdmit(), setBits(userMark, userMark))
+		unmark := w.base(unmarkIn, nftables.ChainHookInput, last-2)
+		w.add(unmark, toAdmit(), rule.MarkIs(userMark, expr.CmpOpEq, userMark), setBits(userMark, 0))
+		return nil
+	})
 }
 
 // DeleteUserMarks removes UserTable. A missing table is no error.
@@ -47,7 +48,8 @@ func DeleteUserMarks() error { return table.Delete(UserTable, table.INet) }
 
 // MarksForUser reports whether UserTable is as PutUserMarks creates it.
 func MarksForUser() (bool, error) {
-	return table.EachHas(UserTable, table.INet, userComment, openFirst, openFirst, openLast)
+	comment, rules, _, err := readMarks(UserTable)
+	return comment == userComment && rules == 3, err
 }
 
 // inspectUserChain adds what the filter table of iptables has to do with DOCKER-USER.

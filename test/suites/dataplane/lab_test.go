@@ -147,6 +147,7 @@ func (l *lab) addNode(env []string) {
 		if n.daemon != nil {
 			n.kill()
 		}
+		l.checkSavedRules(n)
 		_ = exec.Command("ip", "-n", n.ns, "link", "del", wireguard.DeviceName(0)).Run() // also ends its process
 		_ = unix.Unmount(filepath.Join(n.dir, "bpf"), unix.MNT_DETACH)
 	})
