@@ -83,7 +83,7 @@ func otherDevices(port uint16, only []netip.Addr, tested netip.Addr) (out []doct
 // checkDevices has another node make some of the calls. That node may have no way to a device, so it also connects to an ordinary socket
 // there, and a call counts as tested only if one of both answers.
 func (e *Examiner) checkDevices(ctx context.Context, by caller, calls []doctor.DeviceCall, word string) {
-	port, err := trialPort(e.cfg.Dataplane.Snapshot())
+	port, err := trialPort(e.cfg.Dataplane.Snapshot().Desired.IPVS)
 	if err != nil {
 		return
 	}

@@ -6,12 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -21,7 +19,6 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/meshd/meshd/internal/tick"
-	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/host/machine"
@@ -41,9 +38,6 @@ const (
 	slowStartTime = time.Minute
 	// tryTime is the timeout of each test.
 	tryTime = portcheck.Timeout + time.Second
-	// firstTrialPort and trialPorts are the start and size of the range from which a trial picks its published port. The range is
-	// below the ports that managers assign and below the kernel's ephemeral ports.
-	firstTrialPort, trialPorts = 20_000, 10_000
 )
 
 // TryContainer starts a short-lived container and returns what it can reach. Concurrent calls share one container.
@@ -92,7 +86,7 @@ func (e *Examiner) trial(life context.Context, n *node.Node, startLimit time.Dur
 		return t, err
 	}
 	view := e.cfg.Dataplane.Snapshot()
-	port, err := trialPort(view)
+	port, err := trialPort(view.Desired.IPVS)
 	if err != nil {
 		return t, err
 	}
@@ -166,6 +160,7 @@ func (e *Examiner) runTests(
 		return t, fmt.Errorf("its tests did not finish within %v", testTime)
 	}
 	t.Input, t.Forward, _ = overlay.DenyingChains() // without the chains, the advice is less specific
+	t.Output, _ = overlay.DenyingOutputChains()
 	return t, err
 }
 
@@ -213,7 +208,7 @@ func (e *Examiner) tryPublished(ctx context.Context, n *node.Node, t *doctor.Tri
 	callers := e.callers(n, word)
 	var only []netip.Addr
 	if e.cfg.PublishOn != "" {
-		if only = publishedAt(e.cfg.Dataplane.Snapshot(), port); len(only) == 0 {
+		if only = publishedAt(e.cfg.Dataplane.Snapshot().Desired.IPVS, port); len(only) == 0 {
 			t.Published = netip.AddrPort{}
 			return
 		}
@@ -262,30 +257,6 @@ func (e *Examiner) publishes(task string) bool {
 	return slices.ContainsFunc(e.cfg.Dataplane.View().Tasks, func(a protocol.Assignment) bool {
 		return a.Task.ID == task && a.Endpoint != nil && len(a.Endpoint.Ports) > 0
 	})
-}
-
-// publishedAt returns the addresses that a port is published on. It is empty if the port is published on all addresses.
-func publishedAt(v observe.View, port uint16) (out []netip.Addr) {
-	for _, s := range v.Desired.IPVS.Services {
-		if s.Key.Port == port && s.Key.VNI == v.Desired.IPVS.MeshVNI && s.Key.VIP.IsValid() && !s.Key.VIP.IsLoopback() && !s.Key.VIP.IsUnspecified() {
-			out = append(out, s.Key.VIP)
-		}
-	}
-	return out
-}
-
-// trialPort returns a port that is free in the swarm and on this machine.
-func trialPort(v observe.View) (uint16, error) {
-	for range 100 {
-		port := uint16(firstTrialPort + mathrand.IntN(trialPorts))
-		if slices.ContainsFunc(v.Desired.IPVS.Services, func(s ipvs.Service) bool { return s.Key.Port == port }) {
-			continue
-		}
-		if l, err := net.Listen("tcp", ":"+strconv.Itoa(int(port))); err == nil {
-			return port, l.Close()
-		}
-	}
-	return 0, errors.New("no port is free on this machine")
 }
 
 // resolverAt returns the address that the node's resolver listens on.
