@@ -131,7 +131,8 @@ func TestOutputOpensForNodesOnly(t *testing.T) {
 		l.echo(peer.ns)
 		l.echo(l.world)
 		l.nft(n, closedOutput)
-		n.ask(request{Op: "ports", NodePorts: NodePorts{Ports: []string{"7/udp", "4789/udp"}, From: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}})
+		ports := NodePorts{Ports: []string{"7/udp", "4789/udp"}, From: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
+		n.ask(request{Op: "ports", NodePorts: ports})
 		eventually.True(t, "the node reaches its peer", func() bool { return udpWithin(n.ns, "192.0.2.2", 8, absence) == nil })
 		a, b := n.container().join(userNetwork(1), "10.0.1.2"), peer.container().join(userNetwork(1), "10.0.1.3")
 		l.settle(a, b)

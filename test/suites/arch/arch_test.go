@@ -58,6 +58,7 @@ func folderRules() []folderRule {
 		{"test/support/eventually", nil, "the tests of every package import it"},
 		{"test/support/long", nil, "the tests of every package import it"},
 		{"test/support/packets", nil, "the tests of every package import it"},
+		{"test/support/savedrules", nil, "the tests of nftables rules import it"},
 		{"test/support/memlimit", []string{"test/support/need"}, "the tests of eBPF maps import it"},
 		{"test/support/generated", nil, "the tests of every package import it"},
 		{"test", []string{"meshd", "orchestrator", "overlay", "dns", "ipvs", "certs", "cmd"}, "tests may use every part"},
@@ -166,7 +167,7 @@ func folderProblems(f file) []string {
 		folder, ours := strings.CutPrefix(imported, module+"/")
 		common := []string{
 			"test/support/need", "test/support/eventually", "test/support/example", "test/support/fields", "test/support/long",
-			"test/support/memlimit", "test/support/generated", "test/support/packets",
+			"test/support/memlimit", "test/support/generated", "test/support/packets", "test/support/savedrules",
 		}
 		if withinAny(folder, common) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue

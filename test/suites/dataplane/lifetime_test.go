@@ -291,7 +291,8 @@ func TestConnectionsWithSourceNATStay(t *testing.T) {
 		l.nft(c.ns, `add table inet t
 			add chain inet t in { type nat hook input priority 100; }; add rule inet t in tcp dport %[1]d snat ip to 198.51.100.7
 			add rule inet t in tcp dport %[1]d snat ip6 to 2001:db8:7::7
-			add chain inet t out { type nat hook postrouting priority 100; }; add rule inet t out tcp dport %[1]d masquerade to :1000-1999`, taskPort)
+			add chain inet t out { type nat hook postrouting priority 100; }
+			add rule inet t out tcp dport %[1]d masquerade to :1000-1999`, taskPort)
 	}
 	for range 20 {
 		c := l.open()

@@ -67,7 +67,9 @@ func TestStrictFirewall(t *testing.T) {
 			c.gives(from, len(nodes), "tasks.vault")
 			c.reachesAll(from, "http://web:8080/", len(nodes))
 			c.answers(c.address(node) + ":8080")
-			c.eventually("the encrypted network works", func() error { return failure(c.in(from, "sample", "get", "-n", "8", "http://tasks.vault:8080/")) })
+			c.eventually("the encrypted network works", func() error {
+				return failure(c.in(from, "sample", "get", "-n", "8", "http://tasks.vault:8080/"))
+			})
 			c.eventually("the kernel of "+node+" follows the plan", func() error { return failure(c.meshctl(node, "net", "check")) })
 		}
 		for _, node := range nodes {

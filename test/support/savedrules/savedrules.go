@@ -44,7 +44,8 @@ func Check(listing string) error {
 	if err != nil || slices.Equal(words(listing), words(loaded)) {
 		return err
 	}
-	return fmt.Errorf("the saved rules change when they are loaded:\n%s%s", linesOnlyIn(listing, loaded, "-"), linesOnlyIn(loaded, listing, "+"))
+	changes := linesOnlyIn(listing, loaded, "-") + linesOnlyIn(loaded, listing, "+")
+	return fmt.Errorf("the saved rules change when they are loaded:\n%s", changes)
 }
 
 // boot loads rules into a new network namespace, and lists them.
