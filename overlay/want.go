@@ -72,7 +72,7 @@ func wantOpen(w object.Set, s State, host hostInfo) {
 	}
 }
 
-// marksOutput reports whether the host's firewall may need marks on the node's own packets. Few do, and the marks cost time for each packet.
+// marksOutput reports whether the host's firewall may need marks on the node's own packets. Few do, and each mark costs time.
 func (h hostInfo) marksOutput() bool {
 	for _, passes := range h.closed {
 		if passes&firewall.PassesSent != 0 {

@@ -171,10 +171,11 @@ func (h NextHop) dup() []expr.Any {
 	if h.Device == 0 || !h.Addr.IsValid() {
 		return nil
 	}
+	index := binaryutil.NativeEndian.PutUint32(uint32(h.Device))
 	return []expr.Any{
 		&expr.Immediate{Register: 1, Data: h.Addr.AsSlice()},
 		&expr.Meta{Key: expr.MetaKeyLEN, Register: 2},
-		&expr.Bitwise{SourceRegister: 2, DestRegister: 2, Len: 4, Mask: make([]byte, 4), Xor: binaryutil.NativeEndian.PutUint32(uint32(h.Device))},
+		&expr.Bitwise{SourceRegister: 2, DestRegister: 2, Len: 4, Mask: make([]byte, 4), Xor: index},
 		&expr.Dup{RegAddr: 1, RegDev: 2, IsRegDevSet: true},
 	}
 }

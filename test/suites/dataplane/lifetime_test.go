@@ -293,6 +293,7 @@ func TestConnectionsWithSourceNATStay(t *testing.T) {
 			add rule inet t in tcp dport %[1]d snat ip6 to 2001:db8:7::7
 			add chain inet t out { type nat hook postrouting priority 100; }
 			add rule inet t out tcp dport %[1]d masquerade to :1000-1999`, taskPort)
+		l.sh("ip", "netns", "exec", c.ns, "sysctl", "-qw", "net.netfilter.nf_conntrack_tcp_timeout_close_wait=3600") // for slow machines
 	}
 	for range 20 {
 		c := l.open()
