@@ -189,7 +189,7 @@ func TestNoLeader(t *testing.T) {
 	r.Do("POST", "/services/create", spectest.Web).Want(503, "The swarm does not have a leader")
 	r.Do("GET", "/info", nil).Want(200, "The swarm does not have a leader")
 	r.Do("GET", "/networks/mine", nil).Want(200, "mineid")
-	r.Do("GET", "/networks", nil).Want(200, "ingressid")
+	r.Do("GET", "/networks", nil).Want(200, "mineid")
 	r.Do("DELETE", "/networks/mine", nil).Want(201, "DELETE /networks/mine") // from the fake engine
 	r.Do("DELETE", "/networks/ingress", nil).Want(503, "The swarm does not have a leader")
 	r.Control.BarrierErr = nil
