@@ -96,6 +96,9 @@ func TestDriftIsRepairedByBridge(t *testing.T) {
 	l.pings(a.ns, "10.0.1.3")
 	host := "mv" + a.attach[1].ID[:12]
 	works := func() bool { return ping(a.ns, "10.0.1.3", 8, absence) == nil }
+	deleteIngressRule := func() {
+		l.sh("ip", "netns", "exec", n.ns, "sh", "-c", "nft delete table netdev meshd_arrive || tc filter del dev mesh-vx0 ingress")
+	}
 	for what, d := range map[string]drift{
 		"tunnel deleted":          {"tunnel", func() { l.ip(n.ns, "link", "del", "mesh-vx0") }, works},
 		"route to a peer deleted": {"route", func() { l.ip(n.ns, "route", "del", "10.0.1.3", "table", "109") }, works},
@@ -107,7 +110,7 @@ func TestDriftIsRepairedByBridge(t *testing.T) {
 		"interface deleted":       {"interface", func() { l.ip(n.ns, "link", "del", host) }, works},
 		"rules flushed":           {"rules", func() { l.nft(n, "flush ruleset") }, works},
 		"chain flushed":           {"rules", func() { l.nft(n, "flush chain inet meshd_edge arrive") }, works},
-		"ingress rule deleted":    {"rules", func() { l.nft(n, "delete table netdev meshd_arrive") }, works},
+		"ingress rule deleted":    {"rules", deleteIngressRule, works},
 		"allowed sources deleted": {"interface", func() { l.nft(n, "flush set inet meshd_edge addrs4") }, works},
 		"peers deleted":           {"peer", func() { l.nft(n, "flush set inet meshd_edge peers4") }, works},
 		"neighbour deleted":       {"neighbour", func() { l.ip(n.ns, "neigh", "del", "10.0.1.2", "dev", host) }, works},

@@ -38,9 +38,7 @@ var (
 // PutFilter attaches a tc program to a side of the device, or replaces the one that PutFilter attached before.
 // The device keeps a reference to the program. On an ingress qdisc it comes first, since shapers pass no packet to later filters.
 func (c *Netlink) PutFilter(ifindex int, side Side, name string, fd int) error {
-	err := c.h.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
-		LinkIndex: ifindex, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
-	}})
+	err := c.addClsact(ifindex)
 	ingressOnly := false
 	if errors.Is(err, unix.EEXIST) {
 		ingressOnly, err = c.hasIngressQdisc(ifindex)
@@ -145,6 +143,12 @@ func (c *Netlink) hasIngressQdisc(ifindex int) (bool, error) {
 	dev := &netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Index: ifindex}}
 	qdiscs, err := dump(func() ([]netlink.Qdisc, error) { return c.h.QdiscList(dev) })
 	return slices.ContainsFunc(qdiscs, func(q netlink.Qdisc) bool { return q.Type() == "ingress" }), err
+}
+
+func (c *Netlink) addClsact(ifindex int) error {
+	return c.h.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
+		LinkIndex: ifindex, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
+	}})
 }
 
 func filter(ifindex int, side Side, priority uint16) *netlink.BpfFilter {

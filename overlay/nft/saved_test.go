@@ -87,7 +87,6 @@ func everyTable() map[string]func(v6 bool, subnet, routed netip.Prefix) []error 
 				}),
 				bridge.PutSource(bridge.Source{Device: "mv1", MAC: [6]byte{2, 0, 0, 0, 0, 1}, Addr: own}), bridge.PutIsolated(own),
 				bridge.PutEdgePeer(bridge.EdgePeer{Addr: own, Mark: rule.MarkPrefix + 1}), bridge.PutUp(rule.MarkPrefix + 1),
-				bridge.PutArrive(tunnelIndex),
 			}
 		},
 		"policy": func(_ bool, subnet, routed netip.Prefix) []error {

@@ -22,6 +22,8 @@ type Kernel struct {
 	dropped map[string]uint64
 	// clsact says that programs are attached as clsact filters, since the kernel has no tcx.
 	clsact bool
+	// arrivesByTable says that the kernel has refused the filter for Arrive.
+	arrivesByTable bool
 	// leftovers says that there may be objects of DriverBridge or of egress. It is always true with that driver.
 	leftovers bool
 	// egress is what this process has last written to nft.EgressTable.

@@ -159,13 +159,6 @@ func (o Isolate) describe() (kind, name string) {
 	return "rules", "isolation of the container at " + o.Addr.String()
 }
 
-func (Arrive) rank() rank                 { return rankArrive }
-func (Arrive) put(_ *Kernel, v any) error { return bridge.PutArrive(v.(int)) }
-func (Arrive) remove(*Kernel, any) error  { return bridge.DeleteArrive() }
-func (Arrive) describe() (kind, name string) {
-	return "rules", "rule that accepts frames from the tunnel"
-}
-
 func (Node) rank() rank                      { return rankNode }
 func (o Node) put(_ *Kernel, v any) error    { return bridge.PutEdgePeer(o.edgePeer(v)) }
 func (o Node) remove(_ *Kernel, v any) error { return bridge.DeleteEdgePeer(o.edgePeer(v)) }
@@ -306,11 +299,7 @@ func (k *Kernel) readEdge(current Set) error {
 	for _, mark := range up {
 		current[Up{mark}] = Present{}
 	}
-	index, aerr := bridge.ArriveOf()
-	if index != 0 {
-		current[Arrive{}] = index
-	}
-	return errors.Join(serr, ierr, perr, uerr, aerr)
+	return errors.Join(serr, ierr, perr, uerr, k.readArrive(current))
 }
 
 func readNodePorts(current Set) error {

@@ -12,7 +12,8 @@ import (
 )
 
 // ArriveTable makes the kernel accept every frame from the tunnel as addressed to it. Nodes with eBPF do not
-// put the tunnel device's MAC address into their frames. Its one chain is attached to the device.
+// put the tunnel device's MAC address into their frames. Its one chain is attached to the device. It is only for kernels
+// that lack the tc action for this (overlay/object/arrive.go).
 const ArriveTable = "meshd_arrive"
 
 const (

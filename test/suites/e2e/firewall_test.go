@@ -86,7 +86,7 @@ func TestStrictFirewall(t *testing.T) {
 		if err := savedrules.Check(saved); err != nil || savedrules.Ours(saved) == "" {
 			t.Fatalf("%s: %v\n%s", node, err, saved)
 		}
-		write(node, savedrules.Loadable(saved))
+		write(node, saved)
 	}
 	c.must("meshctl", "lab", "kill", "--name", c.name, "node2")
 	c.must("meshctl", "lab", "kill", "--name", c.name, "node1")

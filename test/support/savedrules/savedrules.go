@@ -8,38 +8,20 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 )
 
 var (
 	ourTable = regexp.MustCompile(`(?ms)^table \w+ meshd.*?^}\n`)
 	// volatile matches what changes by itself.
 	volatile = regexp.MustCompile(`expires \w+`)
-	// arriveTable matches the table whose chain is attached to the tunnel device.
-	arriveTable = regexp.MustCompile(`(?ms)^table netdev meshd_arrive.*?^}\n`)
 )
-
-// attachesLater reports whether the kernel accepts a chain for a device that does not exist yet, as it does from Linux 6.16.
-var attachesLater = sync.OnceValue(func() bool {
-	_, err := boot(`table netdev t { chain c { type filter hook ingress device "missing" priority 0; }; }`)
-	return err == nil
-})
 
 // Ours returns the tables of meshd in a listing.
 func Ours(listing string) string { return strings.Join(ourTable.FindAllString(listing, -1), "") }
 
-// Loadable returns a listing without the table that this kernel cannot load before the tunnel device exists, if there is one.
-func Loadable(listing string) string {
-	if attachesLater() {
-		return listing
-	}
-	return arriveTable.ReplaceAllString(listing, "")
-}
-
 // Check loads a listing into a new network namespace, which has no device but lo. It returns an error if nft refuses the listing, or
-// lists something else afterwards. It checks only the Loadable part.
+// lists something else afterwards.
 func Check(listing string) error {
-	listing = Loadable(listing)
 	loaded, err := boot(listing)
 	if err != nil || slices.Equal(words(listing), words(loaded)) {
 		return err
