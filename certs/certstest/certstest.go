@@ -1,6 +1,4 @@
 // Package certstest creates real node certificates for tests.
-//
-// This package is internal to meshd. Other modules should not import it.
 package certstest
 
 import (

@@ -1,6 +1,4 @@
 // Package version tells what the Go tool stamped into the running program.
-//
-// This package is internal to meshd. Other modules should not import it.
 package version
 
 import (

@@ -1,6 +1,4 @@
 // Package conntrack reads and writes the kernel's connection tracking, so that translated connections can move between nodes.
-//
-// This package is internal to meshd. Other modules should not import it.
 package conntrack
 
 import (

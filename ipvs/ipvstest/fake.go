@@ -1,6 +1,4 @@
 // Package ipvstest provides a fake Balancer, and the tests that every Balancer must pass.
-//
-// This package is internal to meshd. Other modules should not import it.
 package ipvstest
 
 import (

@@ -1,7 +1,5 @@
 // Package kernel is the former name of package lvs.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Deprecated: Use [github.com/meshd/meshd/ipvs/lvs].
 package kernel
 

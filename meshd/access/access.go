@@ -1,7 +1,5 @@
 // Package access says who sends a request to the API, and which routes that user may call.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A request of a restricted user passes three checks, each of which denies by default. No handler has to remember them.
 //
 //	route   each one declares a Right; paths without a route are for admins

@@ -2,8 +2,6 @@
 // nodes, services, tasks, secrets, configs, overlay networks) with the replicated
 // store, and forwards all others to the node's own Docker Engine.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Server.ServeHTTP assigns an ID to each request and writes it to the audit log.
 // Server.dispatch checks the version in the path and looks for a route. A request
 // without a route is forwarded to the engine, in a version that the engine supports.

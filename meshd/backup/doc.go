@@ -1,8 +1,6 @@
 // Package backup writes and reads cluster backups. A backup holds all replicated state, including the CA key, the join tokens, the
 // unlock key, secrets and the gossip keys. It contains no private keys of nodes.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // # Format
 //
 // A backup is

@@ -1,7 +1,5 @@
 // Package dashboard computes what the dashboard shows from the cluster's state, and serves the files of its page.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Reader converts a store object to the form that the page displays. Problems come from package problems.
 // Live keeps these objects up to date for all connected clients. Meter collects node load and the traffic between services, but
 // only while a client requests them.

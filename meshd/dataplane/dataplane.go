@@ -1,7 +1,5 @@
 // Package dataplane applies the cluster's state to this node's networks, load balancer and resolver.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Dataplane compiles each new view with meshd/plan, applies it, retries after errors, and acknowledges what the kernel holds. Liveness
 // removes unreachable nodes from service. OpenKernel and OpenResolver open the parts that fit this machine's kernel.
 //

@@ -1,7 +1,5 @@
 // Package doctor finds problems of a machine and its cluster, and suggests solutions. It changes nothing.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Machine examines a machine, with or without a running daemon. All nodes test their connections to each other at the same
 // time, and Judge evaluates their reports. Each node also starts a container in which Inside tests what containers can reach,
 // and Trial evaluates the result.

@@ -1,8 +1,6 @@
 // Package floating runs the floating addresses of a node. It connects the election to the kernel, the hooks, the data plane and the
 // reports to managers.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	GOROUTINE  OWNS                             ENDS
 //	loop       the file, repairs, the statuses  with the last address, or stop
 //	elector    see package elect                with stop

@@ -1,7 +1,5 @@
 // Package forward is the protocol of "meshctl forward", which carries TCP connections from a laptop to tasks.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	client ── TCP ──► meshctl ══ HTTP/2 ══► manager ── tunnel ──► node ── TCP ──► task
 //
 // meshctl upgrades one connection to the API to HTTP/2, because over ssh each connection is a login. In this session, each TCP connection

@@ -1,6 +1,4 @@
 // Package manager runs a manager's part of the control plane: the replicated state, the control port and, on the leader, the control loops.
-//
-// This package is internal to meshd. Other modules should not import it.
 package manager
 
 import (

@@ -1,7 +1,5 @@
 // Package membership joins and leaves a swarm, and resumes after a restart. It starts a new node when the role or the address has changed.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	           Init, Join                 Leave
 //	outside ───────────────► node runs ──────────────────► outside
 //	   │                      │     ▲

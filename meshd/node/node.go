@@ -1,8 +1,6 @@
 // Package node runs this machine as a node of a cluster. Each node has an agent that runs its tasks. A manager also runs its part of the
 // control plane.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The role and the address of a Node never change. When they should, it ends with ErrRoleChanged or ErrMoved, and package membership starts
 // another one in its place. Containers keep running, and the data plane keeps working.
 package node

@@ -1,7 +1,5 @@
 // Package notify decides when which channel is told what. Package send delivers the messages.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	store.Problem, store.Deploy ► store.Notice (outbox.go, deploys.go) ► message (compose.go) ► send (loop.go)
 //
 // All state is in store.Channel. The leader stores each attempt before it sends, and the result afterwards. So a leader that cannot write

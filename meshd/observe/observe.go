@@ -1,8 +1,6 @@
 // Package observe shows the state of a node's data plane: metrics for Prometheus, a comparison of the desired state with
 // the kernel's, the path of a packet step by step, and the connections being balanced.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // It only reads. Each request reads the current state from the parts in sources.go. The desired state comes from the
 // newest view that a manager sent, compiled in the same way as for the kernel. Nothing is collected in the background.
 //

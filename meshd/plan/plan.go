@@ -1,8 +1,6 @@
 // Package plan computes the desired state of the data plane. One pure function maps the state of the networks, this
 // node's tasks and the liveness of nodes to the desired states of overlay, dns and ipvs. All three have the same
 // input, so a name, a virtual IP and a route never disagree.
-//
-// This package is internal to meshd. Other modules should not import it.
 package plan
 
 import (

@@ -1,7 +1,5 @@
 // Package problems keeps the one list of what is wrong in a cluster. Doctor, the dashboard, the metrics and the messages only show it.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	changes of the store ► judge ► findings ► delays, causes (list.go) ► store.Problem ► notify
 //
 // The leader runs the judges and stores the result. So all managers show the same list, and a problem keeps its beginning when the leader

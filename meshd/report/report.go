@@ -1,7 +1,5 @@
 // Package report declares the responses of meshd's own routes that meshctl decodes. The packages that fill them in need Linux, and
 // meshctl also runs on macOS and Windows.
-//
-// This package is internal to meshd. Other modules should not import it.
 package report
 
 import (

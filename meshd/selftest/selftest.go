@@ -1,7 +1,5 @@
 // Package selftest tests this node's connectivity to other nodes, and its container networking. Package doctor evaluates the
 // results.
-//
-// This package is internal to meshd. Other modules should not import it.
 package selftest
 
 import (

@@ -1,7 +1,5 @@
 // Package setup prepares a machine for meshd. It configures the Docker Engine and enables systemd units.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Inspect reads what the machine has now, and Plan compares it with what is needed. Plan is a pure function. Apply makes the changes
 // and records what was there before, so that Undo can restore it, also with a later version of meshd.
 package setup

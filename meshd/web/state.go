@@ -2,8 +2,6 @@
 // standard library.
 //
 // The proxy uses Go's servers, and only certmagic of Caddy. Caddy's server costs much more, and reloads at each change of a route.
-//
-// This package is internal to meshd. Other modules should not import it.
 package web
 
 import (

@@ -1,7 +1,5 @@
 // Package absence decides which tasks stay on nodes whose machines run without meshd.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Such a node does not learn of new tasks, and drops their packets. So a task that moves away from it loses the tasks that remain. If one
 // of them cannot move, such as a database with its volume, those that share a network with it stay as well, and so do their neighbours.
 //

@@ -1,8 +1,6 @@
 // Package admission controls cluster membership. It creates a cluster, lets machines join with a
 // token, renews certificates, makes managers voters in raft, and handles nodes that leave.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Every manager handles these requests (Server). It reads tokens and roles after a barrier, so
 // that a manager that lags behind does not accept a token that was just rotated. A machine joins
 // as follows:

@@ -1,7 +1,5 @@
 // Package agent runs the tasks that the managers assign to a node.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The agent holds a session with one manager at a time. Messages from the manager
 // update the clusterView (nodes, networks and assignments), which is passed on to the
 // data plane. Each assigned task has a worker, which drives its container one step at a

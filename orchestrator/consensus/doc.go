@@ -1,8 +1,6 @@
 // Package consensus replicates the store between managers with raft. It is the only package that
 // imports hashicorp/raft.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A proposal is a log entry that contains a random ID and an encoded store.Batch. Any manager may
 // propose. A follower forwards the entry to the leader (POST /v1/propose) and returns after its
 // own store has applied it, so that clients can read their own writes.

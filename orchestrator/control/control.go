@@ -1,8 +1,6 @@
 // Package control runs the control loops of the orchestrator. Each loop reads the whole state
 // once, then follows its changes, decides and proposes.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A loop never decides on incomplete state, because it observes all pending commits before a
 // round. A proposer returns after its own store has applied the batch, so a round always knows
 // the result of the previous rounds.

@@ -1,7 +1,5 @@
 // Package demand tells the leader how much the services are used that sleep or scale.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Use is measured where a connection starts or enters: at virtual IPs, published ports and the HTTP proxy. Those are the ways that can also
 // wake a service. Health checks and scrapers of metrics go straight to a task, and so never count.
 //

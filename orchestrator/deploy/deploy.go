@@ -1,7 +1,5 @@
 // Package deploy stores new and changed services: their specs, the versions of their task templates, and the runs of jobs. It works
 // inside the caller's transaction. Package services then creates and replaces the tasks.
-//
-// This package is internal to meshd. Other modules should not import it.
 package deploy
 
 import (

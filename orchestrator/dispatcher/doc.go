@@ -2,8 +2,6 @@
 // of the nodes that connected to it, from its own replica of the store. Only drains need the leader.
 // It passes heartbeats and acknowledgements to package liveness, which judges whether nodes are alive.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // # Sessions
 //
 // One watcher of the store serves all sessions (loop.go). Each commit is reduced to a changeSet:

@@ -1,7 +1,5 @@
 // Package fence lets at most one copy of a replica run, for services with the label mesh.fence.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A fenced task runs only while it has the lease of its replica. The leader grants each lease to one task at a time (leader.go), and the
 // task's node renews it (orchestrator/agent/leases.go). If renewals end, a separate process on the node stops the container (package guard).
 //

@@ -1,8 +1,6 @@
 // Package filestore reads and writes the files of backups, in a folder or in an object store.
 //
 // It uses neither the profiles in ~/.aws nor the roles of cloud instances.
-//
-// This package is internal to meshd. Other modules should not import it.
 package filestore
 
 import (

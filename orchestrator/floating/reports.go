@@ -2,8 +2,6 @@
 // address, and describes its state to users. It never decides who holds an address: see overlay/floating.
 //
 // Every node reports on every address, because only the node knows whether it is on that link, or has the address already.
-//
-// This package is internal to meshd. Other modules should not import it.
 package floating
 
 import (

@@ -1,7 +1,5 @@
 // Package images lets nodes fetch images from each other over HTTP. Package sources says from whom, and package transfer checks and loads
 // what arrives.
-//
-// This package is internal to meshd. Other modules should not import it.
 package images
 
 import (

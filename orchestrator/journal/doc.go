@@ -4,8 +4,6 @@
 // from the same commits and timestamps. After a restart, a journal is rebuilt from the raft
 // log, as far back as the log goes.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	GOROUTINE    OWNS                             ENDS
 //	Journal.Run  the watcher, and the last state  with ctx
 package journal

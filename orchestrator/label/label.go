@@ -2,8 +2,6 @@
 //
 // A new label needs a row in services.go, routes.go or objects.go, and the code that acts on it. Validation, warnings, scheduling and
 // the way to the nodes follow from the row. "go test ./orchestrator/label -update" writes its line into docs/reference.md.
-//
-// This package is internal to meshd. Other modules should not import it.
 package label
 
 import (

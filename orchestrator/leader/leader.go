@@ -1,7 +1,5 @@
 // Package leader runs the components that only the leader of the managers may run.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A term begins when this node is elected and its state is complete (the barrier), and ends
 // when it loses leadership. All components of a term start and stop together. If one fails, the
 // others are stopped too, and a new term begins after a pause. The components depend only on

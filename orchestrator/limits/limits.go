@@ -2,8 +2,6 @@
 // request may be. Without these limits a single request, or a script in a loop,
 // could make the managers, the nodes or the raft log do unbounded work.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A limit that Docker has too has Docker's value. The others leave room above
 // what clusters are known to need; docs/limits.md lists those that users meet.
 package limits

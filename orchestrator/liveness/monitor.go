@@ -1,7 +1,5 @@
 // Package liveness judges whether nodes are alive, and stores that in the node objects.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Every request of a node is a heartbeat (ledger.go). Followers relay heartbeats, and the acknowledgements that come with
 // them, to the leader (relay.go), which checks the leases (dead_nodes.go). A follower that cannot reach the leader ends its
 // sessions only if other managers can (cutoff.go). Large clusters have a longer heartbeat period (heartbeat_period.go). Before the

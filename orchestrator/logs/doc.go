@@ -3,8 +3,6 @@
 // (collect.go). A search also covers removed tasks (package kept). For that, each node filters
 // and merges its own logs (searchnode.go), and the manager merges the nodes (search.go).
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Without Follow, the lines of all tasks are sorted by time. With Follow, they are passed
 // on as they arrive, and tasks that start later are included. If a node is unreachable,
 // there is one error message for each of its tasks, and the logs of the other tasks are

@@ -3,8 +3,6 @@
 // node that runs a task expands all of its templates. Managers and other nodes expand
 // hostnames, to answer DNS queries for them.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Every user who can create a service can write templates, and they are executed inside the
 // daemon, so their cost is limited. They can contain values, conditions, variables and
 // functions, but no loops and no nested templates (check.go). An Expander limits the total

@@ -1,8 +1,6 @@
 // Package placement decides which nodes a task may run on, using only the node and the
 // task's template: constraints, platforms and privileges. The scheduler uses it to place a
 // task, and the service orchestrator to check whether a task may stay.
-//
-// This package is internal to meshd. Other modules should not import it.
 package placement
 
 import (

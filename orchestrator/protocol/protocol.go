@@ -2,8 +2,6 @@
 // apply (change.go). They are sent as JSON over the mutually authenticated control port (package
 // rpc).
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // An agent opens a session with any manager (POST /v1/session). It receives a stream of Messages:
 // first the full state, then changes. It reports task statuses (POST /v1/status) and waits until a
 // task is drained before it stops it (POST /v1/drained). In a second stream it sends Acks with the

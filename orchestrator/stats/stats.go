@@ -1,7 +1,5 @@
 // Package stats counts the nodes, services and tasks of the cluster, and measures how long tasks take to start, for metrics.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A cluster may have 100,000 tasks, so a Recorder does not read all of them for each report. It follows the changes of the store and keeps
 // the counts up to date. There are few nodes and services compared with that: they are read from the store.
 package stats

@@ -1,8 +1,6 @@
 // Package store is the replicated state machine of the control plane. It contains the
 // objects of the cluster, their indexes, and an ordered stream of changes.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The objects embed Docker's API types and add fields of their own. Stored objects are
 // immutable. To change one, copy it, change the copy and propose it.
 //

@@ -1,6 +1,4 @@
 // Package tasklife defines the order of the states of a task. A task only moves forward. Phase says how one task replaces another.
-//
-// This package is internal to meshd. Other modules should not import it.
 package tasklife
 
 import (

@@ -1,7 +1,5 @@
 // Package volumes keeps tasks with their data.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A volume belongs to a slot if it is named, writable and on the node's own disk, and the service has one replica or the name contains the
 // slot (mounts.go). The store has an object for each copy of a volume. Nodes report which copies exist (inventory.go). When a task starts,
 // its service becomes the owner of the copies on that node (record.go). Owners are names of services, so that they outlive "stack rm". The

@@ -1,7 +1,5 @@
 // Package datapath manages the overlay's eBPF programs, their maps, and their attachment to devices.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Everything but the hook for DNS queries is pinned in a bpffs directory, so that the kernel continues to
 // forward without this process. Load adopts what it finds there and replaces the programs in place. Maps are
 // Tables of plain values (tables.go). Their layouts are defined in bpf/maps.h, and the pipeline that the load

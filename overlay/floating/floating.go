@@ -3,8 +3,6 @@
 //
 // The witness must be reachable through the interface of the address. If it fails together with all other candidates, the last node gives
 // the address up. Nodes that a switch isolates from each other agree on one holder only if their gateway answers pings.
-//
-// This package is internal to meshd. Other modules should not import it.
 package floating
 
 import (

@@ -2,8 +2,6 @@
 // define. Its result has one use: this node immediately removes a dead node's endpoints from its load balancers and DNS, without
 // asking a manager, and restores them when the node returns.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Each node watches the next two in ID order. The two watchers of a node take turns, so that it is probed twice a second. A probe
 // is a TCP handshake that only the peer's kernel notices (watch.go, prober.go). The cost per node does not grow with the cluster.
 // If a machine misses a probe, its watcher notifies other nodes. Each of them checks the machine itself, and passes the report on

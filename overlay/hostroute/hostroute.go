@@ -1,6 +1,4 @@
 // Package hostroute classifies the routes of a machine, for the overlay and for the allocation of subnets.
-//
-// This package is internal to meshd. Other modules should not import it.
 package hostroute
 
 import "net/netip"

@@ -1,7 +1,5 @@
 // Package multicast delivers the multicast and broadcast of containers to the other containers of their network.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A process on each node, the relay, takes a copy of these packets from the containers' interfaces. It checks their source, their rate
 // and network policy, and sends them to the node's other containers and once to each other node of the network. The relay outlives meshd,
 // which controls it with a Client. overlay/DESIGN.md has the reasons.

@@ -4,6 +4,4 @@
 //
 // Below it, firewall deals with the host's firewall. On nodes without eBPF, bridge isolates networks and policyfilter enforces network
 // policy. All of them compose rules with package rule, and write them with package table.
-//
-// This package is internal to meshd. Other modules should not import it.
 package nft

@@ -1,7 +1,5 @@
 // Package object has the kinds of objects that the overlay keeps in the kernel: devices, routes, rules, programs and entries of maps.
 // It reads them, computes the changes to a wanted Set, and applies those in a safe order. Package overlay decides which ones are wanted.
-//
-// This package is internal to meshd. Other modules should not import it.
 package object
 
 import "slices"

@@ -1,7 +1,5 @@
 // Package probe finds out which packets arrive at other nodes.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Direct tests frames without encapsulation, which an eBPF program sends back.
 //
 // A Responder tests the tunnel and WireGuard. Each node has one. It responds to the requests of known peers, and Exchange sends requests

@@ -1,7 +1,5 @@
 // Package sockdiag asks the kernel for sockets, and tickles or destroys them, see sock_diag(7). The tables below /proc have the same
 // information, but each reading searches all connections of the host, which takes milliseconds.
-//
-// This package is internal to meshd. Other modules should not import it.
 package sockdiag
 
 import (

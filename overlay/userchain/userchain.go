@@ -1,7 +1,5 @@
 // Package userchain finds the rules in iptables' chain DOCKER-USER that treat tasks in another way than they treated Docker's containers.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Docker calls the chain from FORWARD, for every packet from and to a container. Here it sees other packets:
 //
 //   - Of a connection to a published port, it sees only the first packet. It does so in INPUT, when that still has the address of the node

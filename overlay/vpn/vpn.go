@@ -1,7 +1,5 @@
 // Package vpn is the gateway through which devices with a stock WireGuard client reach overlay networks.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The gateway is a network namespace on one node. To the overlay it is a container that routes a range, so load balancing, policy,
 // encryption and waking need no second implementation.
 //

@@ -1,6 +1,4 @@
 // Package wellknown has the default port numbers, marks of packets, and the addresses of multicast. It has no dependencies, so that the data plane and the control plane can import it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package wellknown
 
 // The ports between nodes are those of Docker Swarm and of WireGuard's own tools.

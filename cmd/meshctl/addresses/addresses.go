@@ -1,6 +1,4 @@
 // Package addresses implements "meshctl address".
-//
-// This package is internal to meshd. Other modules should not import it.
 package addresses
 
 import (

@@ -1,6 +1,4 @@
 // Package backups writes, schedules and restores the backups of a swarm, for `meshctl swarm backup` and `restore`.
-//
-// This package is internal to meshd. Other modules should not import it.
 package backups
 
 import (

@@ -3,8 +3,6 @@
 //
 // Each manager has its own build cache, so the first build on another manager usually gives a new image. Engine 20.10 lacks additional
 // contexts.
-//
-// This package is internal to meshd. Other modules should not import it.
 package builder
 
 import (

@@ -1,6 +1,4 @@
 // Package channels implements "meshctl notify".
-//
-// This package is internal to meshd. Other modules should not import it.
 package channels
 
 import (

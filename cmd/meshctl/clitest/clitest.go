@@ -1,6 +1,4 @@
 // Package clitest provides daemons and files for the tests of meshctl.
-//
-// This package is internal to meshd. Other modules should not import it.
 package clitest
 
 import (

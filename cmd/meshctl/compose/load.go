@@ -3,8 +3,6 @@
 // It needs two loaders. Docker's comes first, so that a file means the same as for `docker stack`: compose-go merges several files
 // by other rules, ends a command at "&&", and does not expand ports such as 8000-8002:80. compose-go reads the files that need
 // the Compose Specification.
-//
-// This package is internal to meshd. Other modules should not import it.
 package compose
 
 import (

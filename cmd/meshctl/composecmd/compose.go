@@ -1,7 +1,5 @@
 // Package composecmd has the flags of "meshctl compose", and those that "service" and "stack" share with it. The packages compose and
 // projects do the work.
-//
-// This package is internal to meshd. Other modules should not import it.
 package composecmd
 
 import (

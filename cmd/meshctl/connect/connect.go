@@ -1,6 +1,4 @@
 // Package connect selects the meshd that meshctl talks to, and connects to it on this machine, through ssh or through a proxy.
-//
-// This package is internal to meshd. Other modules should not import it.
 package connect
 
 import (

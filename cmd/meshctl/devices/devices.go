@@ -1,6 +1,4 @@
 // Package devices does the work of "meshctl device".
-//
-// This package is internal to meshd. Other modules should not import it.
 package devices
 
 import (

@@ -1,6 +1,4 @@
 // Package diagnose asks nodes what is wrong and prints their answers, for `meshctl doctor`, `problem`, `net` and `task explain`.
-//
-// This package is internal to meshd. Other modules should not import it.
 package diagnose
 
 import (

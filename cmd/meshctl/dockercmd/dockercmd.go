@@ -1,6 +1,4 @@
 // Package dockercmd takes commands from Docker's client, and adapts them where meshctl behaves differently.
-//
-// This package is internal to meshd. Other modules should not import it.
 package dockercmd
 
 import (

@@ -1,6 +1,4 @@
 // Package forwarder is the laptop's side of "meshctl forward". Package forward describes the protocol.
-//
-// This package is internal to meshd. Other modules should not import it.
 package forwarder
 
 import (

@@ -1,6 +1,4 @@
 // Package grants implements "meshctl access grant".
-//
-// This package is internal to meshd. Other modules should not import it.
 package grants
 
 import (

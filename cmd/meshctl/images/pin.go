@@ -1,6 +1,4 @@
 // Package images makes images known to a cluster without a registry.
-//
-// This package is internal to meshd. Other modules should not import it.
 package images
 
 import (

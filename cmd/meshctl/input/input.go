@@ -1,7 +1,5 @@
 // Package input reads the files that a user names, up to a limit and in the encodings of common editors. A file may be a pipe, such as
 // a shell's <(command), which can be read only once. Docker's commands then get a copy in memory.
-//
-// This package is internal to meshd. Other modules should not import it.
 package input
 
 import (

@@ -2,8 +2,6 @@
 // Docker Engine and meshd, as processes that could run unchanged on separate machines. Users try
 // a cluster on a laptop with it (meshctl lab), and the end-to-end tests use it.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // # Nodes
 //
 // A node consists of the processes below its init, which is pid 1 of the node's pid namespace and

@@ -1,8 +1,6 @@
 // Package loginproxy is the web server of `meshctl dashboard`. It authenticates browsers and proxies their requests to a manager's
 // API:
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	/            the page, from /mesh/dashboard/ of the API (forward.go)
 //	/session     login and logout (login.go, sessions.go, users.go, attempts.go, signon.go)
 //	/api/...     the API, as the user, whose rights the manager checks (cluster.go)

@@ -1,6 +1,4 @@
 // Package logview requests and prints the merged logs of stacks and services, including those of removed tasks.
-//
-// This package is internal to meshd. Other modules should not import it.
 package logview
 
 import (

@@ -1,6 +1,4 @@
 // Package machine sets up and checks the machine that meshctl runs on. It needs Linux with systemd.
-//
-// This package is internal to meshd. Other modules should not import it.
 package machine
 
 import (

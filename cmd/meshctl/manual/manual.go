@@ -1,6 +1,4 @@
 // Package manual has the examples of commands, and writes their manual pages.
-//
-// This package is internal to meshd. Other modules should not import it.
 package manual
 
 import (

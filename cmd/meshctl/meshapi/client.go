@@ -1,6 +1,4 @@
 // Package meshapi is the client of meshd's own part of the API. It also finds tasks and reaches the engines of their nodes.
-//
-// This package is internal to meshd. Other modules should not import it.
 package meshapi
 
 import (

@@ -1,6 +1,4 @@
 // Package nodes adds and upgrades nodes over ssh, and holds the level of the swarm during an upgrade.
-//
-// This package is internal to meshd. Other modules should not import it.
 package nodes
 
 import (

@@ -1,6 +1,4 @@
 // Package oneoff runs a command in a new container of a service, and connects it to the terminal.
-//
-// This package is internal to meshd. Other modules should not import it.
 package oneoff
 
 import (

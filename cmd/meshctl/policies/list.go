@@ -1,6 +1,4 @@
 // Package policies lists and changes network policy, and waits until it is in force, for `meshctl policy` and for deploys.
-//
-// This package is internal to meshd. Other modules should not import it.
 package policies
 
 import (

@@ -1,6 +1,4 @@
 // Package projects shows, stops, starts and removes the stack of a Compose project, in Compose's terms.
-//
-// This package is internal to meshd. Other modules should not import it.
 package projects
 
 import (

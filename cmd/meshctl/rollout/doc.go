@@ -1,7 +1,5 @@
 // Package rollout waits until changed services run as requested, and explains why if they do not.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Waiter polls the API. Package result turns each observation of a service into a verdict. A stack
 // has succeeded only when the leader has stored that.
 package rollout

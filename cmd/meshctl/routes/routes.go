@@ -1,6 +1,4 @@
 // Package routes shows the routes of the HTTP proxy and changes their certificates, for `meshctl http`.
-//
-// This package is internal to meshd. Other modules should not import it.
 package routes
 
 import (

@@ -1,6 +1,4 @@
 // Package stacks deploys a stack in one step, shows what that would change, and lists and undoes earlier deploys.
-//
-// This package is internal to meshd. Other modules should not import it.
 package stacks
 
 import (

@@ -1,6 +1,4 @@
 // Package stats prints the processor and memory usage of services and tasks, and their requests, for `meshctl service stats`.
-//
-// This package is internal to meshd. Other modules should not import it.
 package stats
 
 import (

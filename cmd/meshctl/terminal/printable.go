@@ -1,6 +1,4 @@
 // Package terminal prints tables, asks the user, and keeps a terminal from interpreting the cluster's text.
-//
-// This package is internal to meshd. Other modules should not import it.
 package terminal
 
 import (

@@ -1,6 +1,4 @@
 // Package users implements "meshctl access".
-//
-// This package is internal to meshd. Other modules should not import it.
 package users
 
 import (

@@ -1,6 +1,4 @@
 // Package volumes lists, moves, backs up and restores the volumes of all nodes, for `meshctl volume`.
-//
-// This package is internal to meshd. Other modules should not import it.
 package volumes
 
 import (

@@ -1,7 +1,5 @@
 // Package allow decides what a deployer may write into the specs of a stack.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // fields.go and labels.go have a decision for each field and label, and refuse what they do not list. An admin may have put more into a
 // service. If that gives power to the service's code, as a capability does, deployers can neither change nor enter the service (Confined).
 // If it only concerns what meshd does around the tasks, as a log driver does, they may keep it as it is.

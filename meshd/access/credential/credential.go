@@ -1,7 +1,5 @@
 // Package credential issues the certificates and tokens of users, and recognizes them.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The store has the digest of each. A request therefore needs no check of a signature, and the authority's key alone makes nobody a user.
 package credential
 

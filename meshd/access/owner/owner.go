@@ -1,7 +1,5 @@
 // Package owner says to which stack an object belongs.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The stored label of a service, network, secret or config counts, because restricted users can only give a new object one of their own
 // stacks, and can never change it. Volumes have no stored label; see OfVolume.
 package owner

@@ -1,6 +1,4 @@
 // Package scope decides which objects a restricted user reads and writes.
-//
-// This package is internal to meshd. Other modules should not import it.
 package scope
 
 import (

@@ -1,6 +1,4 @@
 // Package sso talks to OpenID Connect issuers, and matches their ID tokens with the cluster's trusts.
-//
-// This package is internal to meshd. Other modules should not import it.
 package sso
 
 import (

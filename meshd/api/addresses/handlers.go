@@ -1,6 +1,4 @@
 // Package addresses handles the requests for floating addresses. Those that change one respond when the nodes have done so.
-//
-// This package is internal to meshd. Other modules should not import it.
 package addresses
 
 import (

@@ -1,6 +1,4 @@
 // Package apitest provides a server for tests, with a fake engine and a fake swarm.
-//
-// This package is internal to meshd. Other modules should not import it.
 package apitest
 
 import (

@@ -1,6 +1,4 @@
 // Package audit writes the API's audit log.
-//
-// This package is internal to meshd. Other modules should not import it.
 package audit
 
 import (

@@ -1,6 +1,4 @@
 // Package backups handles requests that back up and restore the swarm's state. Package volumes has those for the data of volumes.
-//
-// This package is internal to meshd. Other modules should not import it.
 package backups
 
 import (

@@ -1,7 +1,5 @@
 // Package builds lets deployers build the images of their stacks with a manager's engine. The requests of admins pass unchanged.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // BuildKit's own API at /grpc cannot be checked without decoding it, so it is for admins. POST /build has all options in its query. In a
 // /session, the engine only calls the client.
 package builds

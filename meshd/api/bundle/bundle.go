@@ -1,6 +1,4 @@
 // Package bundle collects the evidence for a bug report. Each node removes what is private before its part leaves it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package bundle
 
 import (

@@ -1,6 +1,4 @@
 // Package channels handles the requests for the places to which messages about problems go. No response has their URLs.
-//
-// This package is internal to meshd. Other modules should not import it.
 package channels
 
 import (

@@ -1,6 +1,4 @@
 // Package cluster handles requests for the swarm itself: init, join, leave, its settings, its keys and its level.
-//
-// This package is internal to meshd. Other modules should not import it.
 package cluster
 
 import (

@@ -1,7 +1,5 @@
 // Package containers handles requests for containers. It forwards them to the engine, and rewrites requests and responses so that
 // containers can be on networks of the swarm.
-//
-// This package is internal to meshd. Other modules should not import it.
 package containers
 
 import (

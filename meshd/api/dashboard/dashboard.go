@@ -1,6 +1,4 @@
 // Package dashboard serves the dashboard's files and its streams of events.
-//
-// This package is internal to meshd. Other modules should not import it.
 package dashboard
 
 import (

@@ -1,6 +1,4 @@
 // Package dataplane handles requests that inspect the data plane: metrics, checks, flows and traces.
-//
-// This package is internal to meshd. Other modules should not import it.
 package dataplane
 
 import (

@@ -1,6 +1,4 @@
 // Package devices handles the requests about laptops, phones and servers that join with WireGuard. overlay/vpn has their gateway.
-//
-// This package is internal to meshd. Other modules should not import it.
 package devices
 
 import (

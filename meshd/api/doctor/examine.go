@@ -1,6 +1,4 @@
 // Package doctor handles the requests of "meshctl doctor". It has each node examine itself, and adds the list of problems.
-//
-// This package is internal to meshd. Other modules should not import it.
 package doctor
 
 import (

@@ -1,7 +1,5 @@
 // Package engine connects to the node's own Docker Engine. It has a client for the API's handlers, and a proxy for the requests of
 // clients. The proxy changes a request only for a guard, or for an engine that is older than the client.
-//
-// This package is internal to meshd. Other modules should not import it.
 package engine
 
 import (

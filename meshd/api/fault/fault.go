@@ -1,6 +1,4 @@
 // Package fault defines the API's errors, each with an HTTP status and a text for the client.
-//
-// This package is internal to meshd. Other modules should not import it.
 package fault
 
 import (

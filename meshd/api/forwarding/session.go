@@ -2,8 +2,6 @@
 //
 // A connection starts in the task's network namespace, so runtimes with their own network stack, such as gVisor, are not supported. On the
 // network "host", it reaches whatever has the port on that node.
-//
-// This package is internal to meshd. Other modules should not import it.
 package forwarding
 
 import (

@@ -1,6 +1,4 @@
 // Package grants handles the requests for what the deployers of a stack may use beyond it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package grants
 
 import (

@@ -1,7 +1,5 @@
 // Package hide keeps the passwords in labels, options and errors from viewers. Operators get them, because Docker's clients scale and
 // restart a service by sending its whole spec back.
-//
-// This package is internal to meshd. Other modules should not import it.
 package hide
 
 import (

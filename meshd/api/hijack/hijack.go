@@ -1,7 +1,5 @@
 // Package hijack passes on the requests after which the engine takes over the connection: attach, exec, and the sessions of builds.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // For attach and exec, the engine does so with or without the headers of an upgrade. A proxy can tell only by the status 101 that the
 // connection no longer speaks HTTP. So it always asks for the upgrade, and gives the client the status that it expects.
 //

@@ -1,6 +1,4 @@
 // Package httpproxy handles requests about the routes and the certificates of this node's HTTP proxy.
-//
-// This package is internal to meshd. Other modules should not import it.
 package httpproxy
 
 import (

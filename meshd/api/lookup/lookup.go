@@ -1,6 +1,4 @@
 // Package lookup finds objects of the swarm by the names and IDs that users enter.
-//
-// This package is internal to meshd. Other modules should not import it.
 package lookup
 
 import (

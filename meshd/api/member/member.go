@@ -1,6 +1,4 @@
 // Package member gives handlers access to the node's membership of a swarm and, on managers, to the control plane.
-//
-// This package is internal to meshd. Other modules should not import it.
 package member
 
 import (

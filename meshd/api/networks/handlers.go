@@ -1,6 +1,4 @@
 // Package networks handles requests for networks of the swarm and of the node's engine.
-//
-// This package is internal to meshd. Other modules should not import it.
 package networks
 
 import (

@@ -1,6 +1,4 @@
 // Package nodes handles requests that list, change and remove nodes, and forwards requests to other nodes.
-//
-// This package is internal to meshd. Other modules should not import it.
 package nodes
 
 import (

@@ -1,7 +1,5 @@
 // Package pinning decides which image a tag stands for when a service is deployed: the registry's, or one that only the cluster has.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Clients look up the digest of a tag, and write it into the service. The lookup changes nothing (lookup.go). If it has answered with
 // an image of this manager's engine, that is recorded when the service arrives (Pinner.Prepare), and package sources takes over.
 //

@@ -1,6 +1,4 @@
 // Package policies handles requests about network policy, and about changes that take access away.
-//
-// This package is internal to meshd. Other modules should not import it.
 package policies
 
 import (

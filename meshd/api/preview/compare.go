@@ -1,6 +1,4 @@
 // Package preview says what a deploy would do. It compares two copies of the store, and runs the leader's control loops on the second.
-//
-// This package is internal to meshd. Other modules should not import it.
 package preview
 
 import (

@@ -1,6 +1,4 @@
 // Package problems handles the requests that list and silence problems.
-//
-// This package is internal to meshd. Other modules should not import it.
 package problems
 
 import (

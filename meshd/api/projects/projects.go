@@ -1,6 +1,4 @@
 // Package projects handles what "meshctl compose" needs beside a deploy. Package project describes the calls.
-//
-// This package is internal to meshd. Other modules should not import it.
 package projects
 
 import (

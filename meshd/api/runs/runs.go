@@ -3,8 +3,6 @@
 //
 // The task reserves no resources, and gets no volumes with the slot in their name. It outlasts updates and drains, and a move of its
 // volumes waits for it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package runs
 
 import (

@@ -1,6 +1,4 @@
 // Package secrets handles requests for secrets and configs.
-//
-// This package is internal to meshd. Other modules should not import it.
 package secrets
 
 import (

@@ -1,6 +1,4 @@
 // Package services handles requests for services and their tasks, including logs and the use of resources.
-//
-// This package is internal to meshd. Other modules should not import it.
 package services
 
 import (

@@ -1,8 +1,6 @@
 // Package spec validates the specs that clients send for services, networks, secrets, configs, nodes and the swarm. It also
 // fills in defaults, and checks limits and conflicts with existing objects.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // All functions are pure. They get a spec and, if necessary, a view of the store.
 //
 // No field of Docker's API is ignored in silence: each has its effect, is refused by name, or causes a warning.

@@ -1,7 +1,5 @@
 // Package stacks handles stacks as a whole, of which Docker's API knows only a label.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // meshctl sends the usual requests of a deploy to a draft, and then has it compared or stored (draft.go, drafts.go). Other clients
 // change the cluster request by request, and their deploys are recognized by the order of these (sessions.go). They cannot use a draft,
 // because they send no commit, and expect each response to mean that the change is stored. Both ways record deploys with history.Book.

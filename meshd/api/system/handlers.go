@@ -1,6 +1,4 @@
 // Package system handles requests for the node as a whole: ping, version, info and events.
-//
-// This package is internal to meshd. Other modules should not import it.
 package system
 
 import (

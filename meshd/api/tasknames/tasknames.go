@@ -1,7 +1,5 @@
 // Package tasknames lets "docker exec", "inspect", "logs" and "cp" find the task of a Compose project by its ID, or by the name that Compose
 // would give its container. A manager finds it on any node, and a worker finds its own. Commands that would stop nothing are refused.
-//
-// This package is internal to meshd. Other modules should not import it.
 package tasknames
 
 import (

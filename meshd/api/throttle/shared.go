@@ -1,6 +1,4 @@
 // Package throttle limits the load that clients cause with requests for which a manager asks many nodes.
-//
-// This package is internal to meshd. Other modules should not import it.
 package throttle
 
 import (

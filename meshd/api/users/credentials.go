@@ -1,7 +1,5 @@
 // Package users lets people and programs reach the API with credentials. It has their port, recognizes them, and handles the requests
 // that manage both.
-//
-// This package is internal to meshd. Other modules should not import it.
 package users
 
 import (

@@ -1,6 +1,4 @@
 // Package view converts objects of the store to Docker's API types. All functions are pure.
-//
-// This package is internal to meshd. Other modules should not import it.
 package view
 
 import (

@@ -1,6 +1,4 @@
 // Package volumes handles requests that list, release, move, back up, restore, export and import volumes.
-//
-// This package is internal to meshd. Other modules should not import it.
 package volumes
 
 import (

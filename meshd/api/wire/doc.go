@@ -1,5 +1,3 @@
 // Package wire reads requests of Docker's Engine API and writes responses. It handles versions, routes, bodies, query
 // parameters, filters, and JSON objects of which meshd reads only some fields.
-//
-// This package is internal to meshd. Other modules should not import it.
 package wire

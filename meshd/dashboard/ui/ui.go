@@ -1,6 +1,4 @@
 // Package ui contains the files of the dashboard's page.
-//
-// This package is internal to meshd. Other modules should not import it.
 package ui
 
 import (

@@ -1,6 +1,4 @@
 // Package containers tells the tables of connections which sockets the containers of this node have. It implements conntable.Containers.
-//
-// This package is internal to meshd. Other modules should not import it.
 package containers
 
 import (

@@ -1,7 +1,5 @@
 // Package meter measures on one node how much the services are used that sleep or scale.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The load balancer counts the connections to virtual IPs and published ports. It cannot tell whether the ends of a silent
 // one still exist, so a scan compares its table with the sockets of containers from time to time.
 package meter

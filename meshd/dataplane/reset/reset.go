@@ -1,7 +1,5 @@
 // Package reset ends the connections to a former primary, and those of removed devices.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A load balancer resets a connection whose backend is gone at its next packet. A client that is idle, or waits for a response, sends none.
 // So it is tickled into sending one. That does no harm to connections to the task's own address, such as those of replication. The server
 // does not see the reset, and gets keepalives instead, so that it releases its locks.

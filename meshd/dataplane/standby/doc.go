@@ -1,7 +1,5 @@
 // Package standby resolves the names of containers while meshd is stopped or has crashed.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The daemon keeps its names in a file, and gives copies of some of its sockets to a shell, which waits for a pipe to close
 // (proc.Standby):
 //

@@ -1,6 +1,4 @@
 // Package wake holds connections to sleeping services, and asks the managers to start those.
-//
-// This package is internal to meshd. Other modules should not import it.
 package wake
 
 import (

@@ -1,6 +1,4 @@
 // Package arrival finds published ports and routes at which no visitor can arrive: no node has their address, or the task does not listen.
-//
-// This package is internal to meshd. Other modules should not import it.
 package arrival
 
 import (

@@ -1,7 +1,5 @@
 // Package linkwatch probes the paths from this node to the others all the time, and finds those that are broken.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Every ten seconds, a node sends a few probes to the next four peers, so the cost does not grow with the cluster. A lost probe is no
 // fault yet. The peer may be busy, or have no responder. So the node examines that link: it sends probes for three seconds, and asks the
 // peer through a manager to do the same (witness.go). The peer's reply proves that its responder has run all that time, and tells in which

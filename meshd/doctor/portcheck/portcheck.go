@@ -1,7 +1,5 @@
 // Package portcheck tests whether a node's published port is reachable, by having another node connect to it.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A worker sends a request to a manager, which connects to an address that the worker names as its own. A manager may use any node.
 package portcheck
 

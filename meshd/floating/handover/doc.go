@@ -1,7 +1,5 @@
 // Package handover keeps connections open while a floating address is handed over to another node.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Connections to published ports move to the new holder (ipvs.Mover), and so do outgoing ones. They no longer need the old holder
 // afterwards. All others stay, such as those of the HTTP proxy: the new holder relays their packets, and the old one drains them.
 //

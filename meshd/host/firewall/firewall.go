@@ -2,8 +2,6 @@
 // while for machines that are about to join. Package overlay adds the rules.
 //
 // The openings stand right before the firewall's default drop, so that the administrator's denials win.
-//
-// This package is internal to meshd. Other modules should not import it.
 package firewall
 
 import (

@@ -1,6 +1,4 @@
 // Package machine reads what meshd needs to know about its machine: addresses, routes, resolvers, and which process uses a port.
-//
-// This package is internal to meshd. Other modules should not import it.
 package machine
 
 import (

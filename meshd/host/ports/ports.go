@@ -1,6 +1,4 @@
 // Package ports has the ports by which nodes reach each other.
-//
-// This package is internal to meshd. Other modules should not import it.
 package ports
 
 import (

@@ -1,7 +1,5 @@
 // Package sockets opens the sockets of the API: a unix socket, and TCP addresses (tcp.go).
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The unix socket's file outlives the daemon. A container that bind-mounts the socket holds the inode, not the path. If each daemon
 // created a new file, the container could no longer connect. A socket file cannot be bound again, so another process must hold the
 // socket while no daemon runs, even after SIGKILL:

@@ -1,7 +1,5 @@
 // Package verdict finds out whether the new tasks of an update fail more requests than the old ones.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // It runs a sequential probability ratio test on which version each failure hits. If both are equally good, the new one gets its share of
 // the failures, however many there are. That share changes during an update, so it is taken from each short block of consecutive requests.
 // An outage then misleads only the blocks in which it begins or ends, and no two blocks can decide the test.

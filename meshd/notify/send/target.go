@@ -1,7 +1,5 @@
 // Package send delivers one message to a mail server, Slack, Discord, Telegram, ntfy or any HTTP address. The caller decides when
 // to send, and retries. URLs contain credentials, so no error quotes them.
-//
-// This package is internal to meshd. Other modules should not import it.
 package send
 
 import (

@@ -1,7 +1,5 @@
 // Package connections keeps a node's record of the connections that network policy has refused, or has seen in audit mode.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Entries have names instead of the addresses of tasks, so they outlive tasks and stay few. Managers add the entries of other nodes to
 // their own record (package survey).
 //

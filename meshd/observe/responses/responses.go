@@ -1,7 +1,5 @@
 // Package responses keeps the counts of HTTP responses that the load balancer has seen at published ports and virtual IPs.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // It has no goroutine. Each reader first collects what the kernel has counted, and the node looks for problems every ten seconds.
 package responses
 

@@ -3,8 +3,6 @@
 //
 // So it causes no raft writes and no traffic at rest. Samples are counted back from the present, so clocks need not agree.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The figures come from control groups. If their memory controller is disabled, memory is reported as zero.
 package usage
 

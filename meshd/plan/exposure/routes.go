@@ -1,7 +1,5 @@
 // Package exposure finds routes and ports that are more open than their labels say. The API refuses them, and the list of problems has
 // those that exist.
-//
-// This package is internal to meshd. Other modules should not import it.
 package exposure
 
 import (

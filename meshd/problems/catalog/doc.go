@@ -1,7 +1,5 @@
 // Package catalog declares the reasons of problems and alerts: fixed words by which users and scripts select them.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The comments are the source of docs/reasons.md. That of a group names its topic and its guide. That of a constant says what the reason
 // means, and then what a user usually does. After a change, run:
 //

@@ -1,7 +1,5 @@
 // Package conditions tells the managers what only a node can know, such as that its disk fills up or that requests fail.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A node reports facts, and only when they change. Package judge decides whether they are problems, and writes the texts. A node that
 // restarts continues with the conditions that the managers have stored, so that a restart is no all-clear.
 package conditions

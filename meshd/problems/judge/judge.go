@@ -1,7 +1,5 @@
 // Package judge decides what is wrong in a cluster. Each Judge looks at one topic, and says which changes concern it. Package problems
 // runs them, and turns their findings into the list.
-//
-// This package is internal to meshd. Other modules should not import it.
 package judge
 
 import (

@@ -1,6 +1,4 @@
 // Package acmejson reads the certificates in Traefik's acme.json.
-//
-// This package is internal to meshd. Other modules should not import it.
 package acmejson
 
 import (

@@ -1,6 +1,4 @@
 // Package attempts counts what the clients get on one way into a service: a route, a called port, a published port or a virtual IP.
-//
-// This package is internal to meshd. Other modules should not import it.
 package attempts
 
 import (

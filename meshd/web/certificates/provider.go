@@ -5,8 +5,6 @@
 // and know a certificate only by its first name.
 //
 // An external account binding is used only to register the account, so another key does not change an account that exists.
-//
-// This package is internal to meshd. Other modules should not import it.
 package certificates
 
 import (

@@ -1,8 +1,6 @@
 // Package coalesce joins the small writes of an HTTP/2 connection. net/http sends almost every frame with a system call of its own,
 // which costs more than the rest of a short request.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // No timer is involved. A write waits only for the goroutines that are ready to run, so a lone request is not delayed.
 package coalesce
 

@@ -1,7 +1,5 @@
 // Package duplex lets a reverse proxy send a response while it still reads the request's body.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // When a response begins, net/http's HTTP/1 server discards up to 256 KiB of the body and closes it. The backend then misses that part.
 // Even with a complete body, the transport's last read may come after the close, and its error aborts the response. The server leaves
 // the body alone if the connection ends after the response. EnableFullDuplex does so too, but would reuse a connection after a

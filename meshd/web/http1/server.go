@@ -1,7 +1,5 @@
 // Package http1 is the proxy's server for HTTP/1, and has the parts of that protocol that its client needs too.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // net/http's server does not suit a proxy that must change nothing: it rewrites the names of fields, sends status 100 by itself, and
 // cannot respond while it reads a body. It also starts a goroutine for each request to detect a disconnect, which costs more CPU time
 // than the rest. This server handles a small request in the goroutine that read it, with one system call to read and one to write,

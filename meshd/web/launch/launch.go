@@ -1,7 +1,5 @@
 // Package launch runs this node's HTTP proxy as a separate process and sends it the desired state. The proxy keeps running while
 // meshd restarts, and is not started until a service needs it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package launch
 
 import (

@@ -1,7 +1,5 @@
 // Package measure counts requests, their errors and their latency, by service and by caller or host name. Each proxy has a Table, and a
 // manager adds up their samples when a client asks.
-//
-// This package is internal to meshd. Other modules should not import it.
 package measure
 
 import (

@@ -1,8 +1,6 @@
 // Package proxy serves HTTP and HTTPS for services that enable it with labels. It runs as a separate process on each node, so
 // that connections survive restarts of meshd. meshd sends it the cluster state over a unix socket.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A new state does not restart servers or listeners: every request looks up its route in the current view.
 //
 // Certificates and HTTP/3 come from the libraries that Caddy uses. Caddy's server and reverse proxy are not used: compared with

@@ -1,7 +1,5 @@
 // Package recent keeps the results of the last requests to each service in the HTTP proxy. The leader judges updates by them.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // It keeps their order, because sums cannot tell a bad version from an outage that began when that version got its share.
 package recent
 

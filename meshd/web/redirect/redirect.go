@@ -1,6 +1,4 @@
 // Package redirect keeps the rules in containers that send their calls to the node's HTTP proxy in step with that proxy.
-//
-// This package is internal to meshd. Other modules should not import it.
 package redirect
 
 import (

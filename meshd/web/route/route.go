@@ -1,7 +1,5 @@
 // Package route parses the HTTP routing labels of services and matches URLs to routes. It does not select tasks or open
 // connections, so that the API, the plan, meshctl and the proxy can all use it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package route
 
 import (

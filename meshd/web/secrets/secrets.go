@@ -1,7 +1,5 @@
 // Package secrets delivers to each node's HTTP proxy the secrets that service labels refer to: certificates with their keys, DNS
 // credentials and passwords.
-//
-// This package is internal to meshd. Other modules should not import it.
 package secrets
 
 import (

@@ -1,8 +1,6 @@
 // Package storage keeps certificates, their keys, ACME accounts, challenges and locks in the cluster's own store. It implements
 // certmagic.Storage for the proxy of each node.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A Storage has a replica of all files, which the managers keep up to date. Reads therefore take microseconds, and work while
 // meshd restarts or the managers are unreachable. Writes go through meshd's unix socket to the managers. See package server for
 // their side.

@@ -1,7 +1,5 @@
 // Package traefik translates the Traefik labels of all services into labels for routes.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Traefik tries its routers in the order of their priority, while the proxy takes the longest path. So the translation divides each
 // host into the areas that rules can distinguish, and gives each area to the router that Traefik would choose. A router with a label
 // that is not known to mean the same here is closed: it keeps its areas, and blocks their requests.

@@ -3,8 +3,6 @@
 // constrained to hostnames, together with their secrets, and overlay traffic is sent to data
 // addresses. So the first node keeps what it has reported. Another node that reports the same
 // can run tasks, but is not treated as the first one.
-//
-// This package is internal to meshd. Other modules should not import it.
 package identity
 
 import (

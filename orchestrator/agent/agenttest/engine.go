@@ -1,7 +1,5 @@
 // Package agenttest provides fakes of the components that an agent uses: an engine with
 // containers in memory, managers that send the messages of a test, and a data plane.
-//
-// This package is internal to meshd. Other modules should not import it.
 package agenttest
 
 import (

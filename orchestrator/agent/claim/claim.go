@@ -1,6 +1,4 @@
 // Package claim checks again and again whether a task is the primary of its service; see package primary.
-//
-// This package is internal to meshd. Other modules should not import it.
 package claim
 
 import (

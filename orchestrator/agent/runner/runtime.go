@@ -1,7 +1,5 @@
 // Package runner runs tasks as containers of the node's Docker Engine.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Each task becomes one container. This package creates, starts, watches and stops it. Runtime connects the packages that do the rest:
 //
 //   - engine: the connection, and the classes of its errors

@@ -1,7 +1,5 @@
 // Package witness tells the managers, while meshd is away, that the node's machine is alive and which of its tasks do not serve.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The managers cannot find that out themselves. A router answers connections for a dead machine, a kernel accepts them for a paused
 // container, and most tasks have no port that a manager could reach. So a process on the node reports, with the node's certificate. It
 // calls the managers as the agent does, which also works behind NAT.

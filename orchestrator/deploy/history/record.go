@@ -1,7 +1,5 @@
 // Package history records the deploys of stacks, and returns a stack to an earlier one.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A deploy is open while a client sends the stack. When it closes, it records what the stack is at that moment. The specs are objects
 // of their own, which deploys share, so a stack may be larger than an entry of the log.
 //

@@ -1,7 +1,5 @@
 // Package result decides whether changed services run as requested.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The leader stores the result for each deploy of a stack (package history). meshctl applies the same pure functions to what the API shows,
 // for its progress, for single services and for managers of earlier versions.
 package result

@@ -1,7 +1,5 @@
 // Package rotation brings new data of secrets and configs to the services that use them, and removes the versions that nothing needs.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The store keeps the versions, and package deploy records them in task templates. New data is therefore an ordinary update of a service.
 //
 // New data does not run a job or a service with mesh.once again. The HTTP proxy always uses the current version of a secret.

@@ -1,8 +1,6 @@
 // Package attachments stores the containers that users start by hand on networks of the swarm. Each is a task without a service. A node
 // requests one before it creates the container (request.go), and then reports all that it has (report.go). Nodes are not trusted, so
 // both are checked against limits (bounds.go, quota.go). The dispatcher serves the calls and commits the transactions.
-//
-// This package is internal to meshd. Other modules should not import it.
 package attachments
 
 import (

@@ -1,7 +1,5 @@
 // Package changelog lets thousands of sessions follow the same state. A Log lists what has changed since the position of a session. Each
 // Delta is collected and encoded once, for all sessions that were sent the same state before.
-//
-// This package is internal to meshd. Other modules should not import it.
 package changelog
 
 import "container/list"

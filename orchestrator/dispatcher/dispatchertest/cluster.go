@@ -1,6 +1,4 @@
 // Package dispatchertest has the store of a small cluster, for the tests of the dispatcher and of the packages below it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package dispatchertest
 
 import (

@@ -1,7 +1,5 @@
 // Package render turns stored objects into what nodes are sent: assignments, networks, services, endpoints and other nodes. Its functions are
 // pure. The dispatcher decides when to call them, and which node gets the result.
-//
-// This package is internal to meshd. Other modules should not import it.
 package render
 
 import (

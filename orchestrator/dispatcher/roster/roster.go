@@ -1,7 +1,5 @@
 // Package roster holds what every node must know of the cluster: the other nodes, the managers and the keys. Sessions get only what has
 // changed since their last message, even if another manager has sent that.
-//
-// This package is internal to meshd. Other modules should not import it.
 package roster
 
 import (

@@ -1,8 +1,6 @@
 // Package guard stops containers whose leases have run out. It does so in a process of its own, which needs neither meshd nor the engine,
 // because both may be frozen or dead.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // meshd and the guard share a directory. meshd writes the leases to a file there, and the guard reads it several times a second. The guard
 // holds a lock on the directory, so meshd can tell whether it has to start one. There is no other state: either process can be replaced at any
 // time, also by another version. The format of the file must therefore stay compatible. The guard exits when it has nothing to watch.

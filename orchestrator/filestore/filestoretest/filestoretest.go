@@ -1,6 +1,4 @@
 // Package filestoretest runs an object store for tests.
-//
-// This package is internal to meshd. Other modules should not import it.
 package filestoretest
 
 import (

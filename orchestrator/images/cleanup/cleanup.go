@@ -1,8 +1,6 @@
 // Package cleanup removes the images that meshd has brought to a node, once no service needs them. It also limits the build cache of
 // engines that do not.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // It removes only names that meshd has added, and never by force: the aliases of package transfer, and the names by which it has
 // pulled. The engine deletes an image with its last name, and refuses to while a container has the image.
 package cleanup

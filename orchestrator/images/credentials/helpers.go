@@ -1,7 +1,5 @@
 // Package credentials gets short-lived credentials for registries from Docker credential helpers, which run on managers.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Lookups and pulls first use the credentials of the client or the service. If the registry rejects them, they try once more with those
 // of a helper. Only flags of meshd name helpers, and their results stay in memory.
 //

@@ -1,7 +1,5 @@
 // Package registries interprets the names of images and the engine's errors about their registries. It reads the texts of errors, because
 // the engine gives most of them the same status code.
-//
-// This package is internal to meshd. Other modules should not import it.
 package registries
 
 import (

@@ -1,7 +1,5 @@
 // Package sources decides where nodes get images from, and which nodes keep them. Package images moves the data.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Only images with a digest take part. A node that lacks one asks the leader (Client, Server). The first node pulls from the registry while
 // the others wait, and each node that has the image then serves a few more (spread.go). This writes nothing to the store: a new leader
 // learns of running transfers from their heartbeats, and of finished ones from the tasks. Without a leader, each manager decides alone.

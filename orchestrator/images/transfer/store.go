@@ -1,7 +1,5 @@
 // Package transfer moves images between Docker Engines, with either image store on either side. It leaves the connection to its callers.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // An image is named by a reference with a digest: that of its index or manifest, or that of its configuration if the classic image store
 // has built it. The sender makes an Offer. The receiver checks it against the digest, asks for the layers that it lacks, and writes an
 // archive of its own for its engine. A sender can therefore neither change an image nor set a tag.

@@ -1,8 +1,6 @@
 // Package cron parses the labels of scheduled jobs and calculates when they are due.
 // It has no clock of its own, callers pass the time.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	LABEL                      VALUE
 //	mesh.schedule              five fields as in crontab(5), or @daily, @every 1h ...
 //	mesh.schedule.timezone     name from the IANA database, default UTC

@@ -1,7 +1,5 @@
 // Package egress reads and checks the label that gives a service a fixed address for its connections to the outside.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // # Limits
 //
 //   - The gateway's own routes choose the interface. If the floating address belongs to another link, a router may drop the packets.

@@ -1,6 +1,4 @@
 // Package elastic parses and checks the labels by which a service sleeps and scales.
-//
-// This package is internal to meshd. Other modules should not import it.
 package elastic
 
 import (

@@ -1,7 +1,5 @@
 // Package lint finds mesh.* labels that have no effect, because they are unknown, invalid or on the wrong kind of object. Docker
 // accepts any label, so these are warnings and not errors.
-//
-// This package is internal to meshd. Other modules should not import it.
 package lint
 
 import (

@@ -1,7 +1,5 @@
 // Package netpolicy computes the network policy of services and containers from their labels and the defaults in the store. It is pure.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The API refuses invalid labels, but a manager of another version may have stored some. What cannot be parsed allows nothing.
 // Below store.LevelKinds there is no policy.
 package netpolicy

@@ -6,8 +6,6 @@
 //
 // The earlier version keeps its ports during the wait, so moving a port to a dependency takes two deploys. Nothing waits for a service with
 // zero replicas or for a scheduled job. A hook reserves no resources, and gets no volumes with the slot in their name.
-//
-// This package is internal to meshd. Other modules should not import it.
 package order
 
 import (

@@ -1,7 +1,5 @@
 // Package primary has the rules of label.Primary, by which the name of a database leads to one of its tasks.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Each node checks its tasks (agent/claim). The leader chooses among those that pass, and stores one ID in the service, so no revision of a
 // network has two primaries. Nodes leave the other tasks out of their load balancers (meshd/plan), and end the connections to a former
 // primary (meshd/dataplane/reset). Nobody promotes a database.

@@ -1,6 +1,4 @@
 // Package publish reads the labels that select the addresses of published ports, and says which services can have the same port.
-//
-// This package is internal to meshd. Other modules should not import it.
 package publish
 
 import (

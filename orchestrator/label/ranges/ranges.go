@@ -1,8 +1,6 @@
 // Package ranges reads the label that lets a service's tasks route or use further addresses. A range inside a subnet of its
 // network holds second addresses. Any other range is routed.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // # Limits
 //
 //   - A range excludes the cluster's subnets, so a task that routes between two networks or ranges must masquerade.

@@ -1,6 +1,4 @@
 // Package redact hides the passwords in settings that cannot refer to a secret, and in the errors that quote them.
-//
-// This package is internal to meshd. Other modules should not import it.
 package redact
 
 import (

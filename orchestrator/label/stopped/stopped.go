@@ -1,7 +1,5 @@
 // Package stopped reads and writes the labels of "compose stop" and "compose restart".
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A stopped service has no replicas, and label.Stopped with the value REPLICAS or REPLICAS,SECONDS. The first is the number to return to.
 // The second replaces the grace period of its tasks.
 package stopped

@@ -2,8 +2,6 @@
 // published ports to services, and addresses to tasks, before anything that needs
 // them starts.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The stored objects are the source of truth. The allocations are an index of them,
 // from addresses and ports to their owners, and are rebuilt from the store by each new
 // leader. An owner holds what its stored object lists. It loses an address when the

@@ -1,7 +1,5 @@
 // Package autoscale makes the number of replicas follow the load, for services with the label mesh.scale.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The pure function decide chooses the number. The loop writes it into the stored spec, so everything else treats it like a number that a
 // user has set. Past load is only in memory, so a new leader watches for a whole window before it shrinks anything.
 package autoscale

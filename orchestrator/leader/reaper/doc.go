@@ -3,8 +3,6 @@
 // the cluster's limit, and versions of task templates that neither a task nor a rollback
 // can use.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // It never removes a task that may still run, because its addresses, ports and resources
 // would be given to others. If the node of a task is down, the task is only removed when
 // that is its desired state. If such a node returns, it gets its current list of tasks

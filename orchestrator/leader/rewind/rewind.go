@@ -1,7 +1,5 @@
 // Package rewind brings stored times back that lie in the future, because a manager's clock was ahead of the leader's.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The other loops count their delays from such times, and would wait until the clock has caught up. Now these delays begin again. Writing
 // an object renews its UpdatedAt. CreatedAt cannot change: see store.Task.Began.
 package rewind

@@ -1,7 +1,5 @@
 // Package scheduler assigns pending tasks to nodes.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A node qualifies for a task if it passes every filter: it is ready and active, has
 // the resources and the host-mode ports, satisfies the constraints, supports the
 // platform, and has not reached the limit of replicas per node. Among the nodes that

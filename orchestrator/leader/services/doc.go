@@ -1,8 +1,6 @@
 // Package services is the service orchestrator. It creates the tasks of each
 // service, replaces those that end or lose their node, and runs rolling updates.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // SwarmKit has one loop for replicated services, one for global services, one for
 // jobs, one for restarts and one for updates, and all of them write to the same
 // tasks. Here one function, decide, handles one service at a time. It depends only

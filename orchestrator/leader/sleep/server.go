@@ -1,7 +1,5 @@
 // Package sleep puts unused services to sleep, and wakes them.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A service falls asleep in two steps, so that no connection is lost. The leader first sets store.Service.Sleep, after which nodes hold
 // new connections. It stops the tasks only if all nodes then confirm that they do, and that nothing is open. Otherwise it takes the first
 // step back. So does a new leader that finds a service between the two.

@@ -1,7 +1,5 @@
 // Package kept keeps the logs of a node's ended tasks in compressed files, and searches them together with those of its containers.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A log is copied in the background as soon as its container has exited, because a user may prune that at any time. If the copy is missing
 // or incomplete when meshd starts or removes the container, it is made again. A search reads the container or the copy, never both.
 //

@@ -1,7 +1,5 @@
 // Package feature lists what some nodes support and others do not, because of their version or their machine. store.Supports finds
 // a feature in the description of a node, and store.View.Require demands it of all nodes.
-//
-// This package is internal to meshd. Other modules should not import it.
 package feature
 
 // Feature says how a node reports that it supports something. All nodes support the zero Feature.

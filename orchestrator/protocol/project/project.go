@@ -1,6 +1,4 @@
 // Package project has the messages by which "meshctl compose" looks at nodes, and moves a project between Docker Compose and the cluster.
-//
-// This package is internal to meshd. Other modules should not import it.
 package project
 
 import (

@@ -1,6 +1,4 @@
 // Package histogram counts durations in buckets, for metrics.
-//
-// This package is internal to meshd. Other modules should not import it.
 package histogram
 
 import (

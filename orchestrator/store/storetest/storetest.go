@@ -1,7 +1,5 @@
 // Package storetest provides a store without raft for tests. Batches are applied at once, in
 // the order in which they are proposed.
-//
-// This package is internal to meshd. Other modules should not import it.
 package storetest
 
 import (

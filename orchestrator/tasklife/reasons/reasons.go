@@ -1,7 +1,5 @@
 // Package reasons has the typed reasons beside the messages of tasks, updates and nodes. Code branches on them, and never on a message.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Whoever writes a message stores its reason. Earlier versions and Docker's API have only the message, which texts.go reads.
 package reasons
 

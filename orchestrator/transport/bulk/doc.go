@@ -1,7 +1,5 @@
 // Package bulk carries large transfers between any two nodes, as HTTP/1.1 with the certificates of both.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Each running request has a TCP connection of its own to the other node's control port (mesh-bulk/1), so raft and sessions never wait
 // behind it in a socket. The sender keeps the queues of a shared link short (window.go).
 //

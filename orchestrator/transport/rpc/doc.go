@@ -1,7 +1,5 @@
 // Package rpc carries requests and streams between nodes over the control port.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The control port is one TCP port with TLS 1.3. The protocol negotiated in the handshake (ALPN)
 // determines the use of a connection:
 //

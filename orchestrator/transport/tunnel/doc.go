@@ -1,8 +1,6 @@
 // Package tunnel sends HTTP requests from managers to nodes: for the logs of tasks, for commands in
 // containers, and for the state of the kernel.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Nodes may be behind a firewall or NAT, but they connect to managers. So a manager
 // invites a node: it sends its address and a random number in the node's session, which may be with
 // any manager. The node connects to the control port of the inviting manager (mesh-tunnel/1, with

@@ -1,7 +1,5 @@
 // Package archive exports and imports volumes as tar files.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // It writes the PAX format, with GNU tar's records for extended attributes and sparse files. It leaves all access to files to package
 // mirror, so that neither a container nor an archive can lead it out of the volume.
 //

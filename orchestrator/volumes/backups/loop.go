@@ -1,6 +1,4 @@
 // Package backups starts the backups of volumes that are due, plans restores, and carries out both on the leader.
-//
-// This package is internal to meshd. Other modules should not import it.
 package backups
 
 import (

@@ -1,7 +1,5 @@
 // Package database recognises the servers that cannot protect their data directory from a second server in another container.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // PostgreSQL's lock file has a process ID, which means nothing in another container, and Redis has no lock. MariaDB, MongoDB and etcd use
 // the kernel's file locks, so they need no row here.
 package database

@@ -1,7 +1,5 @@
 // Package disk carries out the leader's orders on the volumes of a node. Client is the leader's side, and Node the other.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // New data goes into a staging directory on the disk of the engine's volumes, which no task can mount. Once it is complete and synced, it
 // is installed by renaming it. Former data is never deleted, but set aside as a volume with a new name.
 //

@@ -1,6 +1,4 @@
 // Package health finds the backups and the operations on volumes that need attention, for the list of problems and the metrics.
-//
-// This package is internal to meshd. Other modules should not import it.
 package health
 
 import (

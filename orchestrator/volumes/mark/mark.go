@@ -2,8 +2,6 @@
 //
 // The mark is a file beside the data, because the engine cannot label an existing volume. Only a removal through meshd's API gives a volume up,
 // because the engine has the same event for a prune.
-//
-// This package is internal to meshd. Other modules should not import it.
 package mark
 
 import (

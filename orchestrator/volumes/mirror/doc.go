@@ -1,7 +1,5 @@
 // Package mirror makes an exact copy of a directory tree over a stream, in passes that send only what has changed.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Sender and Receiver keep the same index of what the copy contains, with a checksum for each block (index.go). So a pass is one stream of
 // changes without questions in between (wire.go). After an interruption, the receiver sends its index first. A receiver without one, as after
 // a power cut, reads its files from the disk. A file is skipped only if any write to it would have changed its time stamps (moment.go).

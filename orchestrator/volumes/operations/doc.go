@@ -1,7 +1,5 @@
 // Package operations carries out the stored operations on volumes: moves, backups, restores and imports. It runs on the leader.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The queue admits a few operations at a time (queue.go). Each runs in a goroutine that continues from the stored phase (phases.go). An
 // Action supplies the data. All else is the same for each operation that replaces volumes:
 //

@@ -1,7 +1,5 @@
 // Package renames protects data when a service, a volume or a stack gets a new name, which to the cluster is another object.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Services that one stack file names share their data on purpose. A service that gets the data of one outside its file succeeds that one
 // (record.go), and their tasks never run at the same time (wait.go). empty.go finds the data that a new name leaves behind.
 package renames

@@ -1,7 +1,5 @@
 // Package unmounted finds the volumes that an image declares and a service does not mount. The engine gives each container a new
 // anonymous volume there, so the next task starts without the data.
-//
-// This package is internal to meshd. Other modules should not import it.
 package unmounted
 
 import (

@@ -1,7 +1,5 @@
 // Package mounted replaces the content of files that containers have mounted, such as /etc/hosts. A container has mounted the inode, so
 // another file in its place would not reach it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package mounted
 
 import (

@@ -1,7 +1,5 @@
 // Package announce puts floating addresses on this machine's devices, announces them, and finds out who else answers for them.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The kernel answers for an address, so that it does not depend on the daemon. The package starts no goroutine: Sense reads the sockets
 // itself, so a reader that was not scheduled cannot look like silence on the link.
 package announce

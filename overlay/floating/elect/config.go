@@ -1,7 +1,5 @@
 // Package elect decides which node holds each floating address, without a manager. See overlay/floating/DESIGN.md.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A machine (machine.go) is the pure state machine of one address on one node. Elector runs the machines.
 //
 //	GOROUTINE        OWNS                                  ENDS

@@ -1,6 +1,4 @@
 // Package hook runs the programs that direct a floating address to this node, usually by a call of a cloud's API.
-//
-// This package is internal to meshd. Other modules should not import it.
 package hook
 
 import (

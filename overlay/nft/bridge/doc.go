@@ -2,6 +2,4 @@
 //
 // The driver is frozen. It keeps its features and gets fixes. A new feature that would need new code here or in package policyfilter
 // refuses such nodes instead, with an error that names the driver.
-//
-// This package is internal to meshd. Other modules should not import it.
 package bridge

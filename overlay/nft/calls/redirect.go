@@ -1,7 +1,5 @@
 // Package calls has the table in a container's network namespace that sends its calls to the node's HTTP proxy. meshd writes the rules
 // and the destinations, and the proxy says which of those are closed.
-//
-// This package is internal to meshd. Other modules should not import it.
 package calls
 
 import (

@@ -1,5 +1,3 @@
 // Package firewall reads the host's firewall, and opens it for the packets that the overlay needs. In the tables of other programs it
 // changes only its own rules, see PutAccept and PutOpening. PutAdmit lets the firewall decide about published ports.
-//
-// This package is internal to meshd. Other modules should not import it.
 package firewall

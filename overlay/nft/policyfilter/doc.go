@@ -2,6 +2,4 @@
 //
 // It depends on connection tracking. A TCP connection is reset once the kernel has forgotten it, a notrack rule breaks it, and a UDP
 // response can count as a new connection after 30 seconds. Refusals by ICMP are subject to net.ipv4.icmp_ratelimit.
-//
-// This package is internal to meshd. Other modules should not import it.
 package policyfilter

@@ -2,6 +2,4 @@
 // A comment of the form "Name: text" gives the result in the syntax of nft(8).
 //
 // Some tables recognise their rules by a digest of the expressions. Another register is enough to make an upgrade rewrite them.
-//
-// This package is internal to meshd. Other modules should not import it.
 package rule

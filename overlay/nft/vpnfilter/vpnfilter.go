@@ -1,6 +1,4 @@
 // Package vpnfilter writes the rules inside the gateway for devices; see package vpn.
-//
-// This package is internal to meshd. Other modules should not import it.
 package vpnfilter
 
 import (

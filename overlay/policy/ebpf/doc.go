@@ -1,7 +1,5 @@
 // Package ebpf enforces network policy in two stages of the eBPF data path.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The rules decide about the first packet of a connection (bpf/rules.h). Later packets need one lookup in the table of connections
 // (bpf/flows.h). Connections that no rule concerns are not tracked.
 //

@@ -1,7 +1,5 @@
 // Package enforce keeps a node's network policy in force, with any policy.Filter.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A filter decides about new connections. The Enforcer handles all that outlasts a change of the rules: connections that were opened
 // before it, addresses that get another task, and containers that the managers have forgotten but that still run.
 //

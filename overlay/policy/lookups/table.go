@@ -1,7 +1,5 @@
 // Package lookups remembers which addresses the tasks of a node got for outside names, and so enforces rules for DNS names.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A Table is the gate of the node's resolver (gate.go), and adds its grants to the node's filter (filter.go). It also remembers the
 // lookups of tasks without a policy, so that their first rule cuts no connection that it allows.
 //

@@ -1,6 +1,4 @@
 // Package policytest makes up policies, for tests that compare a policy.Filter with policy.Decide.
-//
-// This package is internal to meshd. Other modules should not import it.
 package policytest
 
 import (

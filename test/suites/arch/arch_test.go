@@ -245,20 +245,6 @@ func TestPackageCommentsHaveNoTables(t *testing.T) {
 	}
 }
 
-// Other modules may import only the public packages. Most others stay outside of the folder internal, which would hide the architecture.
-func TestOtherPackagesAreInternal(t *testing.T) {
-	const notice = "This package is internal to meshd."
-	for _, f := range goFiles(t) {
-		if f.comment == "" || f.main || f.test || withinAny(f.folder, []string{"test", base}) || !strings.HasPrefix(f.comment, "Package ") {
-			continue
-		}
-		importable := slices.Contains(PublicPackages(), f.folder)
-		if strings.Contains(f.comment, notice) == importable {
-			t.Errorf("%s: only the comments of packages that are not importable say %q, and all of them do", f.path, notice)
-		}
-	}
-}
-
 func withinAny(path string, folders []string) bool {
 	return slices.ContainsFunc(folders, func(folder string) bool { return within(path, folder) })
 }

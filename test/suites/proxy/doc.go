@@ -1,7 +1,5 @@
 // Package proxy compares the HTTP proxy with a direct connection.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Each test sends the same traffic to the same server in three ways: directly, as a call to a port with the label mesh.protocol, and by
 // host name. Both ends must see the same, except for the differences that docs/requests.md lists. TestExchanges generates raw exchanges,
 // and the other tests use real servers and clients, which make tools unpacks below build/proxy.

@@ -1,6 +1,4 @@
 // Package long tells tests whether they are part of make test-long, which adds repetitions and slow cases.
-//
-// This package is internal to meshd. Other modules should not import it.
 package long
 
 import (

@@ -1,7 +1,5 @@
 // Package deploy brings a Compose project to the cluster: it has "up", "run" and "pull", and sends files again for "restart".
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Up has four steps. It loads the project, gathers facts (facts.go, with mode.go and images.go), translates both to specs (specs.go, with
 // place.go), and applies these (apply.go). The last step keeps the data of running tasks (adopt.go) and of Docker Compose's containers
 // (takeover.go, with move.go). handback.go is the way back.

@@ -1,7 +1,5 @@
 // Package specs turns what a loader has read into the specs of a stack. It does no I/O.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // FromConfig takes the result of Docker's loader, and FromProject that of compose-go. Convert lets Docker's library convert the keys of
 // format 3.x, so that they mean the same as for "docker stack", and then adds the others.
 package specs

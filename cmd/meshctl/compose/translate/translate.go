@@ -1,7 +1,5 @@
 // Package translate turns a Compose project into the specs of a stack with the same effect. It reports each key that has another effect
 // or none. It is pure: the result depends only on the project and on Facts.
-//
-// This package is internal to meshd. Other modules should not import it.
 package translate
 
 import (

@@ -1,7 +1,5 @@
 // Package slowness extends time limits on slow machines, such as virtual machines with an
 // emulated CPU.
-//
-// This package is internal to meshd. Other modules should not import it.
 package slowness
 
 import (

@@ -1,6 +1,4 @@
 // Package cgroup finds the root of the cgroup2 tree, where programs see the sockets of all processes.
-//
-// This package is internal to meshd. Other modules should not import it.
 package cgroup
 
 import (

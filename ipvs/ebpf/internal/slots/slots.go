@@ -1,6 +1,4 @@
 // Package slots turns the algorithm and the weights of a service into a list of backends.
-//
-// This package is internal to meshd. Other modules should not import it.
 package slots
 
 import (

@@ -1,6 +1,4 @@
 // Package ssotest provides an OpenID Connect issuer that logs everybody in without a question. It also stands in for GitHub's.
-//
-// This package is internal to meshd. Other modules should not import it.
 package ssotest
 
 import (

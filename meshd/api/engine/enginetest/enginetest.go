@@ -1,6 +1,4 @@
 // Package enginetest provides a fake Docker Engine for tests.
-//
-// This package is internal to meshd. Other modules should not import it.
 package enginetest
 
 import (

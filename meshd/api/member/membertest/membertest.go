@@ -1,6 +1,4 @@
 // Package membertest provides a fake node and a fake control plane for tests.
-//
-// This package is internal to meshd. Other modules should not import it.
 package membertest
 
 import (

@@ -1,8 +1,6 @@
 // Package revocation finds the changes that take access away from ports, routes and addresses. Dispatchers follow them to the nodes.
 //
 // Each manager looks for them in the commits, so no rollback or removal escapes it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package revocation
 
 import (

@@ -1,6 +1,4 @@
 // Package spectest provides specs of services for tests.
-//
-// This package is internal to meshd. Other modules should not import it.
 package spectest
 
 import (

@@ -1,7 +1,5 @@
 // Package survey collects the records of all nodes on a manager, and suggests rules from them.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Each manager copies what the nodes have learned into its own record, so entries outlive their node without a write to raft. A new
 // manager gets the older ones from the other managers.
 package survey

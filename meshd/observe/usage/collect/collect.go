@@ -1,6 +1,4 @@
 // Package collect asks nodes for the usage of their tasks, and adds it up by service.
-//
-// This package is internal to meshd. Other modules should not import it.
 package collect
 
 import (

@@ -1,7 +1,5 @@
 // Package recorder measures the processor time and memory of a node's tasks, and keeps their history in memory.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // It reads three files of each task's cgroup, so the engine has no work with it. A task is forgotten when its cgroup is gone. Each sample
 // is also added to a series of the task's service, which keeps the past of any number of replaced tasks in constant space.
 package recorder

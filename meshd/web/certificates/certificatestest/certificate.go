@@ -1,6 +1,4 @@
 // Package certificatestest provides certificates, an ACME server and a DNS server for tests.
-//
-// This package is internal to meshd. Other modules should not import it.
 package certificatestest
 
 import (

@@ -1,7 +1,5 @@
 // Package accesslog writes one line per request in the combined log format of Apache and nginx, followed by the host, the task and the
 // duration in seconds.
-//
-// This package is internal to meshd. Other modules should not import it.
 package accesslog
 
 import (

@@ -1,6 +1,4 @@
 // Package clients limits the connections, the requests in flight and the rate of requests of each client of the HTTP proxy.
-//
-// This package is internal to meshd. Other modules should not import it.
 package clients
 
 import (

@@ -1,6 +1,4 @@
 // Package compress compresses the responses of routes that ask for it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package compress
 
 import (

@@ -1,6 +1,4 @@
 // Package eject decides when a task that keeps failing gets no calls.
-//
-// This package is internal to meshd. Other modules should not import it.
 package eject
 
 import (

@@ -1,6 +1,4 @@
 // Package gauge measures how many requests a service has in progress.
-//
-// This package is internal to meshd. Other modules should not import it.
 package gauge
 
 import (

@@ -1,6 +1,4 @@
 // Package grpcstatus gives gRPC calls that fail in the proxy the status that their clients would derive from a direct connection.
-//
-// This package is internal to meshd. Other modules should not import it.
 package grpcstatus
 
 import (

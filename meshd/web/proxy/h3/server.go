@@ -1,7 +1,5 @@
 // Package h3 serves HTTP/3 with one server for each local address, so that the clients of a floating address can be sent to its new
 // holder. The library sends GOAWAY only when a whole server shuts down.
-//
-// This package is internal to meshd. Other modules should not import it.
 package h3
 
 import (

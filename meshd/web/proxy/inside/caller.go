@@ -1,6 +1,4 @@
 // Package inside accepts and makes connections in the network namespace of a container that calls other services.
-//
-// This package is internal to meshd. Other modules should not import it.
 package inside
 
 import (

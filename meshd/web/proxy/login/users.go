@@ -1,6 +1,4 @@
 // Package login verifies the passwords and the certificates of clients of the HTTP proxy. It caches successes, because both are expensive.
-//
-// This package is internal to meshd. Other modules should not import it.
 package login
 
 import (

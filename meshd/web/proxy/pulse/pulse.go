@@ -1,7 +1,5 @@
 // Package pulse notices when a task stops answering on a connection with HTTP/2, although its kernel still does.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A client's keepalive ends at the proxy. The proxy cannot send PING frames instead, because gRPC servers close the connection of a client
 // that pings more often than they allow, by default every five minutes. It sends empty SETTINGS frames, which a server has to acknowledge
 // too. The HTTP/2 client sees neither them nor the acknowledgements.

@@ -1,6 +1,4 @@
 // Package replay lends the body of a request to one attempt after another.
-//
-// This package is internal to meshd. Other modules should not import it.
 package replay
 
 import (

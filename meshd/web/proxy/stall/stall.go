@@ -1,6 +1,4 @@
 // Package stall ends requests whose client stops sending a body or reading the response.
-//
-// This package is internal to meshd. Other modules should not import it.
 package stall
 
 import (

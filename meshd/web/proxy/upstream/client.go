@@ -1,7 +1,5 @@
 // Package upstream sends requests to a task over HTTP/1.1.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // http.Transport rewrites the names of fields, and gives a request whichever connection is idle. It also passes each request and
 // response through two goroutines per connection; without them, a small response takes 56 µs of CPU time instead of 96.
 package upstream

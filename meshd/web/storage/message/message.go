@@ -1,7 +1,5 @@
 // Package message defines the protocol between the HTTP proxies and the certificate storage. A proxy sends requests to its node's
 // meshd over a unix socket, and meshd forwards them to a manager.
-//
-// This package is internal to meshd. Other modules should not import it.
 package message
 
 import (

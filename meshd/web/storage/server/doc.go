@@ -1,8 +1,6 @@
 // Package server keeps the HTTP proxies' storage in the cluster's replicated state: certificates, their keys, ACME accounts and
 // challenge responses. It also provides locks. All proxies see the same content, so any node can serve any host.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	proxy (package storage) ─unix socket─► Relay in meshd ─control port─► Server on a manager ─► Locks on the leader
 //
 // Each proxy has a replica of all files. A manager sends a full listing and then streams each change, so that a new certificate

@@ -1,7 +1,5 @@
 // Package stored keeps the routes that are translated from Traefik labels in the specs of services, where nodes of all versions
 // read them.
-//
-// This package is internal to meshd. Other modules should not import it.
 package stored
 
 import (

@@ -1,6 +1,4 @@
 // Package containerspec translates a task into the options with which the engine creates its container. It does not call the engine.
-//
-// This package is internal to meshd. Other modules should not import it.
 package containerspec
 
 import (

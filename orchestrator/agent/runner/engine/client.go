@@ -1,7 +1,5 @@
 // Package engine is the connection to the Docker Engine that all parts of the runner share. It negotiates the API version, classifies
 // errors, and tells the containers of tasks from others.
-//
-// This package is internal to meshd. Other modules should not import it.
 package engine
 
 import (

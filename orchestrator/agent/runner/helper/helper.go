@@ -1,7 +1,5 @@
 // Package helper runs a program of the host in a container, for doctor, builds, moves of volumes and sleep. A helper is not a task.
 // Its addresses are requested as for a container that a user connects to a cluster network.
-//
-// This package is internal to meshd. Other modules should not import it.
 package helper
 
 import (

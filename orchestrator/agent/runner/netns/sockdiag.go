@@ -1,6 +1,4 @@
 // Package netns looks into the network namespace of a container. It lists its sockets, waits for them, and connects to them.
-//
-// This package is internal to meshd. Other modules should not import it.
 package netns
 
 import (

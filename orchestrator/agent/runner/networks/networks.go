@@ -1,7 +1,5 @@
 // Package networks creates the engine's networks for those of the cluster on demand, prunes them, and lists the containers that users have
 // connected to them. The managers assign the addresses of overlay networks, so the engine's own IPAM only checks them.
-//
-// This package is internal to meshd. Other modules should not import it.
 package networks
 
 import (

@@ -1,7 +1,5 @@
 // Package nodeinfo describes a node to the managers: its resources, plugins and labels, and whether its disks are full. It also knows
 // where the engine keeps its data, and how it maps user IDs.
-//
-// This package is internal to meshd. Other modules should not import it.
 package nodeinfo
 
 import (

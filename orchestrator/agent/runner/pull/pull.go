@@ -1,7 +1,5 @@
 // Package pull gets the images of tasks, from registries or from other nodes. Tasks that need the same image share one pull. A pull
 // ends when it stalls, or when no task waits for it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package pull
 
 import (

@@ -1,6 +1,4 @@
 // Package runnertest has tasks and a fake engine for the tests of the runner and its parts.
-//
-// This package is internal to meshd. Other modules should not import it.
 package runnertest
 
 import (

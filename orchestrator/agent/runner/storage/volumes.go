@@ -1,7 +1,5 @@
 // Package storage works with the engine's volumes. It lists, creates and removes them, finds the containers that use them, and keeps
 // anonymous volumes whose data was meant for another mount.
-//
-// This package is internal to meshd. Other modules should not import it.
 package storage
 
 import (

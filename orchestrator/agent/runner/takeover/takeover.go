@@ -1,7 +1,5 @@
 // Package takeover moves the projects of a node from Docker Compose to the cluster, and back.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	Take    records Compose's containers, stops them, names their anonymous volumes, and removes their networks
 //	Finish  removes them, once the stack runs
 //	Return  undoes Take, or creates them again from the record, with the same host names and data

@@ -1,7 +1,5 @@
 // Package taskfiles keeps the files of tasks on their node: secrets, configs and the link to the hosts file. Secrets and configs are in
 // memory, each with its own mount, until the container stops. Their templates are expanded here, where the node and the slot are known.
-//
-// This package is internal to meshd. Other modules should not import it.
 package taskfiles
 
 import (

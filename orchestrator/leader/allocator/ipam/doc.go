@@ -1,8 +1,6 @@
 // Package ipam allocates addresses and subnets. It keeps its state in memory and does no I/O. The caller keeps
 // that state consistent with what is stored.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A Subnet allocates addresses from one prefix, and a Pools allocates prefixes from one or more pools. Both
 // allocate round-robin, so that a released address or subnet is reused as late as possible. A stale neighbour
 // entry, DNS answer or client then points to an unused address instead of an unrelated container.

@@ -3,8 +3,6 @@
 // TCP, a partition neither loses data nor closes connections: data in transit arrives after the
 // hosts have been joined, or the connection fails after GiveUp.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // The network only waits on channels and timers, so it can be used with virtual time
 // (testing/synctest).
 package rpctest

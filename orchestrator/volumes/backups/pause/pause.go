@@ -1,7 +1,5 @@
 // Package pause pauses containers for a limited time.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A process of its own pauses and resumes them, so they continue even if meshd is killed or hangs. It writes one byte when they are paused,
 // and resumes them when its input ends or the time is over. In case that process is killed, it keeps a file for each paused container.
 package pause

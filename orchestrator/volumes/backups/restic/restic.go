@@ -1,7 +1,5 @@
 // Package restic runs the program restic against a repository that an http.Handler serves.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // restic reaches the handler through a private unix socket, so it needs neither the network nor the keys of an object store. It has a low
 // priority, and dies with meshd. For a backup or a restore, it sees no files of the machine except the volume (jail.go).
 //

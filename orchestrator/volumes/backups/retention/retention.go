@@ -1,6 +1,4 @@
 // Package retention decides which backups of a volume are kept, according to the label mesh.backup.keep.
-//
-// This package is internal to meshd. Other modules should not import it.
 package retention
 
 import (

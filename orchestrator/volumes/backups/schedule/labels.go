@@ -1,6 +1,4 @@
 // Package schedule decides which volumes are backed up, into which repository, and when. Its functions are pure.
-//
-// This package is internal to meshd. Other modules should not import it.
 package schedule
 
 import (

@@ -1,7 +1,5 @@
 // Package snapshots has the orders with which the leader lets a node back up and restore volumes, and the node's side of them.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A backup has all its volumes as they were at one moment. restic first reads them while the containers run. If nothing has changed
 // meanwhile, that is the backup. Otherwise the containers are paused or stopped for a last pass. That pass goes into a local copy if the
 // disk has room and the copy is worth its cost, so the pause does not depend on the speed of restic or of the target.

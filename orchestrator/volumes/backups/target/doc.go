@@ -1,7 +1,5 @@
 // Package target is the managers' side of the target that holds the backups of volumes.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	TARGET/PATH/                        a repository of restic, for one volume
 //	TARGET/_meshd/target.json           the ID of the target, and a check of its password
 //	TARGET/_meshd/backups/PATH/N-ID     one accepted backup

@@ -1,6 +1,4 @@
 // Package disktest provides a disk.Node on a fake engine, whose volumes are real directories.
-//
-// This package is internal to meshd. Other modules should not import it.
 package disktest
 
 import (

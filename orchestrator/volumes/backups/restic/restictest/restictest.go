@@ -1,6 +1,4 @@
 // Package restictest provides restic for tests.
-//
-// This package is internal to meshd. Other modules should not import it.
 package restictest
 
 import (
