@@ -32,8 +32,10 @@ const (
 	// LevelDevices adds the kinds device and gateway, and roots with an RSA key, with which earlier managers cannot sign.
 	LevelDevices Level = 4
 
-	// Capability is the level of this version of meshd.
-	Capability = LevelDevices
+	// Capability is the level of this release, 0.8.
+	Capability Level = 5
+	// Floor is the level of the previous release. The leader raises a cluster to it before its loops start, so no code needs to ask for it.
+	Floor = Capability - 1
 )
 
 // WithVersion returns the description of a node with the version and the capability of this meshd.
@@ -53,6 +55,11 @@ func (o *Node) MeshdVersion() string { return o.Description.Engine.Labels[label.
 
 // Capability returns the level of meshd on the node.
 func (o *Node) Capability() Level { return capabilityOf(&o.Description) }
+
+// TooOld reports whether the meshd of the node is older than the previous release.
+func (o *Node) TooOld() bool {
+	return o.Capability() < Floor || o.Capability() == Floor && before07(o.MeshdVersion())
+}
 
 func capabilityOf(d *swarm.NodeDescription) Level {
 	n, _ := strconv.Atoi(d.Engine.Labels[label.Capability])
