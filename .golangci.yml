@@ -63,10 +63,6 @@ linters:
       - path: (_test\.go$|^test/|test/[a-z]*\.go$)
         linters: [forbidigo]
         text: time\.Sleep
-      # It uses what the first release had, on purpose.
-      - path: ^test/suites/compat/
-        linters: [staticcheck]
-        text: SA1019
       # It has moved into net/http; the connections between nodes have yet to follow.
       - linters: [staticcheck]
         text: 'SA1019: .*golang.org/x/net/http2'

@@ -110,9 +110,6 @@ const DefaultHookDir = "/etc/meshd/hooks"
 // APITLS names the PEM files of the API's TCP listeners.
 type APITLS = sockets.TLS
 
-// DefaultAPIPort is the default TCP port of the API with TLS.
-const DefaultAPIPort = sockets.DefaultAPIPort
-
 // CheckHosts returns an error if the addresses of the API are invalid or unsafe.
 func (c Config) CheckHosts() error { return c.tcp().Check() }
 
@@ -140,9 +137,6 @@ const (
 	BalancerEBPF = dataplane.BalancerEBPF
 	BalancerIPVS = dataplane.BalancerIPVS
 )
-
-// ErrUnknownBalancer is returned for any other Config.Balancer.
-var ErrUnknownBalancer = dataplane.ErrUnknownBalancer
 
 // check finds bad fields before any part has changed the machine.
 func (c Config) check() error {

@@ -1,5 +1,4 @@
-// Package meshd implements the daemon of one node. It connects the control plane and the data plane. Import it to build
-// the daemon into a program of your own.
+// Package meshd implements the daemon of one node. It connects the control plane and the data plane.
 //
 // # Running a node
 //
@@ -32,7 +31,4 @@
 // # Other types
 //
 // [OpenStandalone] opens a manager without an engine or a data plane, for simulated clusters.
-//
-// Some methods of [Daemon] and [Standalone] take or return types of internal packages. The parts of the daemon call each
-// other through them, and a program that runs a node needs none of them.
 package meshd

@@ -16,7 +16,6 @@ import (
 	"github.com/meshd/meshd/meshd/manager"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -65,13 +64,6 @@ func OpenStandalone(cfg Config, addr netip.AddrPort, k *certs.Keeper) (*Standalo
 // Enter makes the manager a voter in the raft of the manager at addr. It must be running.
 func (s *Standalone) Enter(ctx context.Context, addr string) error {
 	return admission.JoinRaft(ctx, s.client, addr, s.addr.String())
-}
-
-// Watched returns the same as Lags.
-//
-// Deprecated: use Lags.
-func (s *Standalone) Watched(ctx context.Context) ([]string, []dispatcher.Lag, error) {
-	return s.Lags(ctx)
 }
 
 // Run runs the manager until ctx ends or a part fails.

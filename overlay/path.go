@@ -21,9 +21,6 @@ const (
 	PlaceSelf    Place = "self"    // the node itself: a gateway
 )
 
-// Way is the node's own route to an address.
-type Way = link.Way
-
 // Path describes where this node's kernel sends packets to an address on a network.
 type Path struct {
 	Place Place
@@ -49,7 +46,7 @@ type Path struct {
 	// Peer says that packets from Node are accepted.
 	Peer bool
 	// Way is the underlay's route to Node, or NoWay the reason why there is none.
-	Way   Way
+	Way   link.Way
 	NoWay string
 	// Direct says that packets go to Node without encapsulation.
 	Direct bool

@@ -48,11 +48,11 @@ type Balancer struct {
 	socketsAttached bool
 	names           map[ipvs.Key]string
 	tally           tally
-	targets         map[targetKey]bool // desired
-	reports         *ringbuf.Reader    // of Suspects, or nil
-	injector        *os.File           // a packet socket, or nil
-	containers      Containers         // or nil
-	stopSweeps      func()             // nil until the first Set
+	targets         map[targetKey]bool   // desired
+	reports         *ringbuf.Reader      // of Suspects, or nil
+	injector        *os.File             // a packet socket, or nil
+	containers      conntable.Containers // or nil
+	stopSweeps      func()               // nil until the first Set
 }
 
 var _ ipvs.Balancer = (*Balancer)(nil)

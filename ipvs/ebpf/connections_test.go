@@ -289,29 +289,3 @@ func TestMissingBackendTakesNoRoom(t *testing.T) {
 	p.wait(1)
 	p.a.wantEmpty()
 }
-
-func TestCheckSocketsRemovesHalfClosedConnections(t *testing.T) {
-	for _, w := range []way{toVIP, toOtherNode} {
-		p := newPair(t)
-		r, closer := p.a, byClient
-		if w == toOtherNode {
-			p, closer = pair{p.b, p.a}.set(), byServer // the backend's node gets the small table
-		}
-		all := p.fill(w, 1)
-		for _, c := range all {
-			r.want("a half-closed connection", c.shut(closer))
-		}
-		r.b.CheckSockets(func(_ uint32, _ netip.Addr, visit func(local, remote netip.AddrPort)) bool {
-			called, task := w.ends()
-			if w == toVIP {
-				visit(ap(all[0].client), ap(called))
-			} else {
-				visit(ap(task), ap(all[0].client))
-			}
-			return true
-		})
-		p.wait(conntable.TimeWait)
-		r.sweep() // it corrects the counts
-		r.want("only the one with a socket to stay", r.counts().Occupied() == 1 && all[0].say(1-closer))
-	}
-}

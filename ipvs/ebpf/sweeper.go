@@ -8,11 +8,8 @@ import (
 	"github.com/meshd/meshd/internal/tick"
 )
 
-// Containers tells the balancer about the containers of this node, each of which it names by an address on a network.
-type Containers = conntable.Containers
-
 // CheckContainers lets the balancer find the connections that containers have dropped without a packet.
-func (b *Balancer) CheckContainers(c Containers) {
+func (b *Balancer) CheckContainers(c conntable.Containers) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.containers = c

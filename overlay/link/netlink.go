@@ -40,11 +40,6 @@ type Netlink struct {
 	members map[int]string
 }
 
-// Door is the former name of Netlink.
-//
-// Deprecated: use Netlink.
-type Door = Netlink
-
 // Open opens a connection for the calling thread's network namespace.
 func Open() (*Netlink, error) {
 	c, err := OpenWithoutFrames()

@@ -20,11 +20,6 @@ type Client struct {
 	handshakes map[string]map[Key]handshake
 }
 
-// Door is the former name of Client.
-//
-// Deprecated: use Client.
-type Door = Client
-
 // ErrNoDevice means that the device does not exist, or that its process has ended.
 var ErrNoDevice = errors.New("no WireGuard device")
 

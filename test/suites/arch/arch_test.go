@@ -1,3 +1,5 @@
+// Package arch checks which folders may import which, and in which folders each kernel interface and large library may be used. See
+// docs/architecture.md.
 package arch
 
 import (

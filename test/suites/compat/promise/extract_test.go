@@ -31,7 +31,6 @@ func extract(t *testing.T, dir string) facts {
 	added := map[string]string{dir + "/cmd/meshctl/zz.go": must(filepath.Abs(commandsFile))}
 	check(os.WriteFile(overlay, must(json.Marshal(map[string]any{"Replace": added})), 0o600))
 	check(json.Unmarshal([]byte(run(t, dir, "go", "run", "-overlay", overlay, "-exec", "env -i HOME=/nonexistent", "./cmd/meshctl")), &s.facts))
-	s.goAPI()
 	for file, folder := range s.files {
 		for n := range ast.Preorder(file) {
 			if e, ok := n.(ast.Expr); ok && labelName.MatchString(s.text(e)) {

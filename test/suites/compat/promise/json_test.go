@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"go/ast"
 	"go/types"
+	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -111,4 +112,25 @@ func (s *tree) words(path string, v *types.Var) {
 			s.facts[fmt.Sprintf("%s %q", path, word)] = ""
 		}
 	}
+}
+
+// members returns the exported methods and fields of a type, including promoted ones.
+func members(t types.Type) []types.Object {
+	byName := map[string]types.Object{}
+	for m := range types.NewMethodSet(t).Methods() {
+		byName[m.Obj().Name()] = m.Obj()
+	}
+	if p, ok := t.(*types.Pointer); ok {
+		t = p.Elem()
+	}
+	if s, ok := t.Underlying().(*types.Struct); ok {
+		for f := range s.Fields() {
+			if byName[f.Name()] = f; f.Embedded() {
+				for _, m := range members(f.Type()) {
+					byName[m.Name()] = cmp.Or(byName[m.Name()], m)
+				}
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Collect(maps.Values(byName)), func(o types.Object) bool { return !o.Exported() })
 }

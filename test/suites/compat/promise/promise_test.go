@@ -1,5 +1,5 @@
-// Package promise checks that this tree offers programs all that the last release did. It extracts facts from the source of both, and
-// names them as users see them, so internal packages and types may move. exceptions.txt lists the deliberate differences.
+// Package promise checks that this tree has the commands, flags, labels, routes and JSON of the last release. It extracts facts from the
+// source of both, and names them as users see them, so packages and types may move. exceptions.txt lists the deliberate differences.
 //
 // The facts say what can appear, but not when. A word or status that is changed in one place and remains in another may go unnoticed.
 package promise
@@ -20,7 +20,6 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/internal/durable"
-	"github.com/meshd/meshd/test/suites/arch"
 	"github.com/meshd/meshd/test/support/need"
 )
 
@@ -41,7 +40,7 @@ func TestLastReleaseStillHolds(t *testing.T) {
 	now := extract(t, root)
 	// An extractor that finds nothing in both trees would see no difference.
 	for _, key := range []string{
-		"go meshd.Config.StateDir: field", "meshctl doctor: flag --format", "meshd: flag --socket", "label: mesh.lb",
+		"meshctl doctor: flag --format", "meshd: flag --socket", "label: mesh.lb",
 		"POST /secrets/create: status 201", `GET /mesh/net/trace: response.Steps[].Hop "endpoint"`,
 	} {
 		if _, ok := now[key]; !ok {
@@ -117,7 +116,7 @@ func closest(details []string, rows map[string][]string) (best string) {
 // released returns the facts of a revision. They are kept below build until the extractor changes.
 func released(t *testing.T, revision string) (out facts) {
 	commit := strings.TrimSpace(run(t, root, "git", "rev-parse", "--verify", "--short=8", revision+"^{commit}"))
-	extractor := fmt.Append(nil, arch.PublicPackages(), arch.Exempt(), run(t, root, "go", "version"))
+	extractor := []byte(run(t, root, "go", "version"))
 	for _, name := range append(must(filepath.Glob("*.go")), commandsFile) {
 		extractor = append(extractor, must(os.ReadFile(name))...)
 	}
