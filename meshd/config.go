@@ -2,7 +2,6 @@ package meshd
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -11,12 +10,10 @@ import (
 	"path/filepath"
 
 	"github.com/meshd/meshd/internal/conntable"
-	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/host/sockets"
-	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/overlay/wellknown"
@@ -64,10 +61,10 @@ type Config struct {
 	DirectRouting bool
 	// Datapath selects what carries packets between containers; see overlay.Driver. The default is auto.
 	Datapath string
-	// LoadBalancer selects where virtual IPs are translated to backends; see ebpf.Mode in ipvs/ebpf. The default is auto.
-	LoadBalancer string
 	// Balancer is BalancerAuto, BalancerEBPF or BalancerIPVS. The default is BalancerAuto.
 	Balancer string
+	// BalancerMode selects where eBPF translates virtual IPs to backends; see ebpf.Mode in ipvs/ebpf. The default is auto.
+	BalancerMode string
 	// MaxConnections is the number of open connections at which the eBPF data path refuses new ones. The default depends on the
 	// machine's memory.
 	MaxConnections int
@@ -76,9 +73,6 @@ type Config struct {
 	KeepFirewall bool
 	// BypassFirewall makes published ports ignore the host's packet filter.
 	BypassFirewall bool
-	// DockerUser lets the chain DOCKER-USER decide about published ports, also on a node that has joined its swarm under a version which
-	// did not do that. Other nodes need no setting.
-	DockerUser bool
 	// PublishOn lists the interfaces, addresses and prefixes that published ports listen on if their service does not choose any. By
 	// default, they listen on all addresses.
 	PublishOn string
@@ -183,7 +177,7 @@ func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver
 func (c Config) namesFile() string    { return filepath.Join(c.RunDir, "names.json") }
 func (c Config) meterFile() string    { return filepath.Join(c.RunDir, "meter.json") }
 func (c Config) callsFile() string    { return filepath.Join(c.RunDir, "calls.json") }
-func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") } // the name that earlier versions use
+func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") }
 func (c Config) floatingFile() string { return filepath.Join(c.RunDir, "floating.json") }
 func (c Config) movesFile() string    { return filepath.Join(c.RunDir, "moves.json") }
 func (c Config) witnessFile() string  { return filepath.Join(c.RunDir, "witness") }
@@ -205,17 +199,4 @@ func (c Config) openAudit() (io.Writer, error) {
 		return nil, fmt.Errorf("open the audit log: %w", err)
 	}
 	return f, nil
-}
-
-// obeysDockerUser reports whether DOCKER-USER decides about published ports. An upgrade must not close a port, so a file records that the
-// node has started outside of a swarm under this version or a later one.
-func (c Config) obeysDockerUser() (bool, error) {
-	marker := filepath.Join(c.StateDir, "docker-user")
-	if _, err := os.Stat(marker); err == nil {
-		return true, nil
-	}
-	if _, err := os.Stat(node.Dir(c.StateDir).Record()); !errors.Is(err, os.ErrNotExist) {
-		return c.DockerUser, nil
-	}
-	return true, durable.WriteFile(marker, nil)
 }

@@ -77,17 +77,16 @@ func (p *dataPlane) open(_ context.Context, cfg dataPlaneConfig) (err error) {
 }
 
 func (p *dataPlane) openKernel(cfg Config) error {
-	dockerUser, err := cfg.obeysDockerUser()
-	if err != nil {
+	if err := cfg.markDockerUser(); err != nil {
 		return err
 	}
 	kernel, err := dataplane.OpenKernel(dataplane.KernelConfig{
 		Overlay: overlay.Config{
 			Driver: overlay.Driver(cfg.Datapath), KeyFile: cfg.keyFile(), WireGuardPort: cfg.WireGuardPort, VXLANPort: cfg.ports().DataPath,
-			Direct: cfg.DirectRouting, KeepFirewall: cfg.KeepFirewall, DockerUser: dockerUser, RunDir: cfg.RunDir, Logger: cfg.Logger,
+			Direct: cfg.DirectRouting, KeepFirewall: cfg.KeepFirewall, RunDir: cfg.RunDir, Logger: cfg.Logger,
 		},
 		Balancer: dataplane.BalancerConfig{
-			Balancer: cfg.Balancer, Mode: ebpf.Mode(cfg.LoadBalancer), Connections: uint32(cfg.MaxConnections),
+			Balancer: cfg.Balancer, Mode: ebpf.Mode(cfg.BalancerMode), Connections: uint32(cfg.MaxConnections),
 			RunDir: cfg.RunDir, Logger: cfg.Logger,
 		},
 		Policy:         dataplane.PolicyConfig{StateDir: cfg.StateDir, Lookups: p.resolver.Lookups, Record: p.connections.Record},

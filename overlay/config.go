@@ -23,12 +23,11 @@ type Config struct {
 	Direct bool
 	// Admit asks the host's packet filter about new connections to published ports, and
 	// passes those that it accepts to the load balancer; see nft/firewall/admit.go and CanAdmit.
+	// That includes the chain DOCKER-USER of iptables, unless KeepFirewall is set.
 	Admit bool
 	// KeepFirewall leaves the host's firewall unchanged, except for DOCKER-USER, even if it drops by
 	// default what containers and published ports need.
 	KeepFirewall bool
-	// DockerUser lets the chain DOCKER-USER of iptables decide about published ports. It needs Admit, and has no effect with KeepFirewall.
-	DockerUser bool
 	// KeyFile holds this node's WireGuard keys. If it is empty they live as long as the process.
 	KeyFile string
 	// WireGuardPort is the UDP port of encrypted packets, or 0 for 51820. The next port is used

@@ -93,10 +93,7 @@ func (k *linuxKernel) firewall(host *hostInfo, fresh bool) (err error) {
 
 // noteFirewall adds what the last reading of the host's firewall has found.
 func (k *linuxKernel) noteFirewall(host *hostInfo) {
-	host.closed = k.Closed
-	if k.cfg.DockerUser {
-		host.deciding = k.Deciding
-	}
+	host.closed, host.deciding = k.Closed, k.Deciding
 }
 
 // pathsTo asks for the route to each new peer, or to all if fresh. One call takes some 10 us.

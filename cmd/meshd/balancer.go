@@ -13,11 +13,7 @@ func splitBalancer(cfg *meshd.Config) error {
 	case "", meshd.BalancerAuto, meshd.BalancerEBPF, meshd.BalancerIPVS:
 		return nil
 	case "ebpf-socket", "ebpf-packet":
-		kind, mode, _ := strings.Cut(cfg.Balancer, "-")
-		if cfg.LoadBalancer != "auto" && cfg.LoadBalancer != mode {
-			return fmt.Errorf("--balancer %s contradicts --load-balancer %s: remove --load-balancer", cfg.Balancer, cfg.LoadBalancer)
-		}
-		cfg.Balancer, cfg.LoadBalancer = kind, mode
+		cfg.Balancer, cfg.BalancerMode, _ = strings.Cut(cfg.Balancer, "-")
 		return nil
 	}
 	return fmt.Errorf("--balancer %q: want auto, ebpf, ebpf-socket, ebpf-packet or ipvs", cfg.Balancer)

@@ -116,8 +116,6 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 		"`number` of open connections at which this node refuses new ones (default by memory: 98304 with 2 GiB, 1015808 from 16 GiB)")
 	flags.BoolVar(&cfg.KeepFirewall, "keep-firewall", false, "add no rules to the host's firewall for containers, published ports and other nodes")
 	flags.BoolVar(&cfg.BypassFirewall, "bypass-firewall", false, "let published ports ignore the host's INPUT rules")
-	flags.BoolVar(&cfg.DockerUser, "docker-user", false,
-		"let the rules in DOCKER-USER decide about published ports on a node that was upgraded; new nodes always do")
 	flags.StringVar(&cfg.PublishOn, "publish-on", "", "`list` of interfaces, addresses and prefixes on which ports are published, unless their service has mesh.publish (default all)")
 	flags.StringVar(&cfg.HookDir, "hook-dir", meshd.DefaultHookDir, "`directory` of the programs that move floating IPs in a cloud")
 	flags.Func("encrypt", "`networks` to encrypt in a cluster that is created on this node: opt-in (those with --opt encrypted) or all", func(which string) error {
@@ -140,8 +138,6 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 	}
 	help := describe(flags)
 	flags.SetOutput(io.Discard) // it would print all flags after each error
-	// This flag of earlier versions still works. It is defined last, so that the help does not list it.
-	flags.StringVar(&cfg.LoadBalancer, "load-balancer", "auto", "")
 	err := flags.Parse(joinValue(args, "direct-routing"))
 	switch {
 	case errors.Is(err, flag.ErrHelp):

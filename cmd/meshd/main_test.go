@@ -26,7 +26,6 @@ func TestUsage(t *testing.T) {
 		{"--data-path-port x", "data-path-port", 2},
 		{"--data-path-port 80", "80 is not in 1024-49151", 2},
 		{"--balancer socket", "ebpf-socket", 2},
-		{"--balancer ebpf-socket --load-balancer packet", "contradicts", 2},
 		{"--host tcp://192.0.2.1:2376", "--tlsverify", 2},
 	} {
 		var out, errs bytes.Buffer
@@ -46,15 +45,13 @@ func TestUsage(t *testing.T) {
 
 func TestBalancer(t *testing.T) {
 	for args, want := range map[string]string{
-		"":                                       "auto auto",
-		"--balancer ipvs":                        "ipvs auto",
-		"--balancer ebpf-socket":                 "ebpf socket",
-		"--balancer ebpf-packet":                 "ebpf packet",
-		"--load-balancer packet":                 "auto packet",
-		"--load-balancer socket --balancer ebpf": "ebpf socket",
+		"":                       "auto",
+		"--balancer ipvs":        "ipvs",
+		"--balancer ebpf-socket": "ebpf socket",
+		"--balancer ebpf-packet": "ebpf packet",
 	} {
 		cfg, err := parse(strings.Fields(args), io.Discard)
-		if got := cfg.Balancer + " " + cfg.LoadBalancer; err != nil || got != want {
+		if got := strings.TrimSpace(cfg.Balancer + " " + cfg.BalancerMode); err != nil || got != want {
 			t.Errorf("meshd %s: %q, %v; want %q", args, got, err, want)
 		}
 	}

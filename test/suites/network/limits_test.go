@@ -81,8 +81,8 @@ func TestLimitsAreNamed(t *testing.T) {
 	}
 }
 
-// A node that has joined under an earlier version closes no port by itself.
-func TestUpgradedNodeIgnoresDockerUser(t *testing.T) {
+// Release 0.7 has ignored the chain on nodes without the file docker-user.
+func TestUpgradedNodeObeysDockerUser(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1)
 	s.meshctl("service", "create", "--quiet", "--name", "app", "--publish", "5000:5000", "meshd/sample", "sleep", "1h")
@@ -96,19 +96,15 @@ func TestUpgradedNodeIgnoresDockerUser(t *testing.T) {
 			return nil
 		})
 	}
-	restart := func(flags string) {
-		s.save("meshd", fmt.Sprintf("#!/bin/sh\nexec %s/meshd %s \"$@\"\n", *binFlag, flags))
-		must(t, os.Chmod(s.dir+"/meshd", 0o755))
-		must(t, s.Signal(t.Context(), "node1", "meshd", syscall.SIGTERM))
-		must(t, s.WaitEnded(t.Context(), "node1", "meshd"))
-		must(t, s.Replace("node1", s.dir+"/meshd"))
-		must(t, s.Start(t.Context(), "node1"))
-	}
+	marker := s.Disk("node1") + "/meshd/docker-user"
+	must(t, s.Signal(t.Context(), "node1", "meshd", syscall.SIGTERM))
+	must(t, s.WaitEnded(t.Context(), "node1", "meshd"))
+	must(t, os.Remove(marker))
+	must(t, s.Start(t.Context(), "node1"))
+	await("the port is open without a rule", true, "")
 	s.nodes[0].sh(t, fmt.Sprint("iptables -w -I DOCKER-USER -j DROP -s ", s.client.addrs[0]))
-	await("a new node obeys", false, "none of its rules")
-	must(t, os.Remove(s.Disk("node1")+"/meshd/docker-user"))
-	restart("")
-	await("an upgraded node only names the rule", true, "add --docker-user")
-	restart("--docker-user")
-	await("it obeys with the flag", false, "none of its rules")
+	await("the node obeys the rule", false, "none of its rules")
+	if _, err := os.Stat(marker); err != nil {
+		t.Errorf("want the file for the way back to 0.7: %v", err)
+	}
 }
