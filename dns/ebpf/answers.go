@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"path/filepath"
 	"time"
 
 	"github.com/cilium/ebpf"
@@ -71,7 +70,7 @@ func New(hooks string) (*Answers, error) {
 	if err := rlimit.RemoveMemlock(); err != nil {
 		return nil, fmt.Errorf("allow memory for maps: %w", err)
 	}
-	next, err := ebpf.LoadPinnedMap(filepath.Join(filepath.Dir(hooks), answerMapMeshStages), nil) // callers may use its former name
+	next, err := ebpf.LoadPinnedMap(hooks, nil)
 	if err != nil {
 		return nil, fmt.Errorf("overlay's program array: %w", err)
 	}

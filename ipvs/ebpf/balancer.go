@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -63,7 +62,6 @@ var _ ipvs.Balancer = (*Balancer)(nil)
 func New(c Config) (*Balancer, error) {
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	c.Connections = c.connectionLimit()
-	c.HooksPath = filepath.Join(filepath.Dir(c.HooksPath), balanceMapMeshStages) // callers may still name the copy, see hooksCopy
 	switch c.Mode {
 	case "":
 		c.Mode = ModeAuto

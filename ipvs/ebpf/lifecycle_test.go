@@ -208,29 +208,3 @@ func TestErrorOfOneServiceDoesNotBlockOthers(t *testing.T) {
 		t.Errorf("once there is room: %v, %v", held.Services, err)
 	}
 }
-
-// After a downgrade, the overlay looks for our programs in mesh_hooks.
-func TestProgramsAreInTheFormerArray(t *testing.T) {
-	r := newOwnRig(t)
-	former, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 8})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer former.Close()
-	if err := former.Pin(filepath.Join(r.dir, "mesh_hooks")); err != nil {
-		t.Fatal(err)
-	}
-	r.set(vipState())
-	var have, want uint32
-	for slot := range r.b.objects.slots() {
-		if err := errors.Join(former.Lookup(slot, &have), r.hooks.Lookup(slot, &want)); err != nil || have != want {
-			t.Errorf("slot %d has program %d, want %d (%v)", slot, have, want, err)
-		}
-	}
-	if err := r.b.Remove(); err != nil {
-		t.Fatal(err)
-	}
-	if former.Lookup(slotBalanceContainer, &have) == nil {
-		t.Error("the program is still there after Remove")
-	}
-}

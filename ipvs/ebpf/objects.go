@@ -114,17 +114,6 @@ func (o *objects) hook() error {
 	if err := sameMap(hooks, o.MeshStages); err != nil {
 		return err
 	}
-	// The copy comes first, since the next process starts with its programs.
-	if err := withPinned(o.hooksCopy(), o.putPrograms); err != nil {
-		return err
-	}
-	return o.putPrograms(hooks)
-}
-
-// hooksCopy returns the path of the program array of earlier versions, which find our programs there after a downgrade.
-func (o *objects) hooksCopy() string { return filepath.Join(filepath.Dir(o.hooks), "mesh_hooks") }
-
-func (o *objects) putPrograms(hooks *ebpf.Map) error {
 	// The slot for the node's own packets comes last: its program creates connections in the new maps,
 	// which former programs in other slots would not find.
 	programs := o.slots()
@@ -152,24 +141,15 @@ func sameMap(pinned, ours *ebpf.Map) error {
 	return nil
 }
 
-// withPinned calls f with a pinned map, if it exists.
-func withPinned(path string, f func(*ebpf.Map) error) error {
-	m, err := ebpf.LoadPinnedMap(path, nil)
+func (o *objects) unhook() error {
+	hooks, err := ebpf.LoadPinnedMap(o.hooks, nil)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	defer m.Close()
-	return f(m)
-}
-
-func (o *objects) unhook() error {
-	return errors.Join(withPinned(o.hooksCopy(), o.deletePrograms), withPinned(o.hooks, o.deletePrograms))
-}
-
-func (o *objects) deletePrograms(hooks *ebpf.Map) error {
+	defer hooks.Close()
 	var errs []error
 	for slot := range o.slots() {
 		if err := hooks.Delete(slot); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {

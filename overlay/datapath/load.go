@@ -47,8 +47,7 @@ func Load(dir string) (*Datapath, error) {
 	if err := d.takeOver(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
-	// Earlier versions counted drops in a map that has no room for more reasons.
-	if err := os.Remove(filepath.Join(dir, "mesh_drops")); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := unpinHooks(dir); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
@@ -60,7 +59,7 @@ func (d *Datapath) loadObjects() error {
 		return err
 	}
 	spec.Maps[HooksName].Pinning = ebpf.PinByName // not in its header, which other programs share
-	// Earlier versions made these larger. They stay so until the next boot, since packets are lost while a new map is filled.
+	// Pinned maps may be larger than ours. They stay so until the next boot, since packets are lost while a new map is filled.
 	for _, name := range []string{overlayMapMeshEndpoints, overlayMapMeshEncrypted, overlayMapMeshSenders} {
 		if m, err := ebpf.LoadPinnedMap(filepath.Join(d.dir, name), nil); err == nil {
 			spec.Maps[name].MaxEntries = max(spec.Maps[name].MaxEntries, m.MaxEntries())
@@ -78,9 +77,6 @@ func (d *Datapath) takeOver() error {
 			return err
 		}
 	}
-	if err := d.adoptBalancer(); err != nil {
-		return err
-	}
 	_, err := d.Attached()
 	return err
 }
@@ -93,7 +89,7 @@ func (d *Datapath) unpinMaps() error {
 	for name := range spec.Maps {
 		// These are the interface between the stages, and their layout does not change. Policy stays in force through them.
 		switch name {
-		case HooksName, overlayMapMeshHooks, overlayMapMeshRequired, overlayMapMeshDelivery:
+		case HooksName, overlayMapMeshRequired, overlayMapMeshDelivery:
 			continue
 		}
 		if err := os.Remove(filepath.Join(d.dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -27,7 +27,6 @@ const (
 	overlayMapMeshDropped       = "mesh_dropped"
 	overlayMapMeshEncrypted     = "mesh_encrypted"
 	overlayMapMeshEndpoints     = "mesh_endpoints"
-	overlayMapMeshHooks         = "mesh_hooks"
 	overlayMapMeshIfaces        = "mesh_ifaces"
 	overlayMapMeshInside        = "mesh_inside"
 	overlayMapMeshKnown         = "mesh_known"
@@ -137,7 +136,6 @@ type overlayMapSpecs struct {
 	MeshDropped       *ebpf.MapSpec `ebpf:"mesh_dropped"`
 	MeshEncrypted     *ebpf.MapSpec `ebpf:"mesh_encrypted"`
 	MeshEndpoints     *ebpf.MapSpec `ebpf:"mesh_endpoints"`
-	MeshHooks         *ebpf.MapSpec `ebpf:"mesh_hooks"`
 	MeshIfaces        *ebpf.MapSpec `ebpf:"mesh_ifaces"`
 	MeshInside        *ebpf.MapSpec `ebpf:"mesh_inside"`
 	MeshKnown         *ebpf.MapSpec `ebpf:"mesh_known"`
@@ -195,7 +193,6 @@ type overlayMaps struct {
 	MeshDropped       *ebpf.Map `ebpf:"mesh_dropped"`
 	MeshEncrypted     *ebpf.Map `ebpf:"mesh_encrypted"`
 	MeshEndpoints     *ebpf.Map `ebpf:"mesh_endpoints"`
-	MeshHooks         *ebpf.Map `ebpf:"mesh_hooks"`
 	MeshIfaces        *ebpf.Map `ebpf:"mesh_ifaces"`
 	MeshInside        *ebpf.Map `ebpf:"mesh_inside"`
 	MeshKnown         *ebpf.Map `ebpf:"mesh_known"`
@@ -229,7 +226,6 @@ func (m *overlayMaps) Close() error {
 		m.MeshDropped,
 		m.MeshEncrypted,
 		m.MeshEndpoints,
-		m.MeshHooks,
 		m.MeshIfaces,
 		m.MeshInside,
 		m.MeshKnown,

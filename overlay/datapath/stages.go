@@ -47,29 +47,8 @@ func (d *Datapath) slots() map[uint32]*ebpf.Program {
 
 // PutSlot puts one of the overlay's stages into the program array.
 func (d *Datapath) PutSlot(slot uint32) error {
-	p := d.slots()[slot]
-	err := d.obj.MeshStages.Put(slot, p)
-	if err == nil && slot < d.obj.MeshHooks.MaxEntries() {
-		err = d.obj.MeshHooks.Put(slot, p)
-	}
-	if err != nil {
+	if err := d.obj.MeshStages.Put(slot, d.slots()[slot]); err != nil {
 		return fmt.Errorf("stage %d: %w", slot, err)
-	}
-	return nil
-}
-
-// adoptBalancer keeps the load balancer of the earlier process at work, whatever its version. Earlier versions know only the array
-// mesh_hooks, which has eight slots. We and our load balancer write those to both arrays, so that a downgrade loses no packets either.
-func (d *Datapath) adoptBalancer() error {
-	for slot := range slotForwardContainer {
-		var p *ebpf.Program
-		err := d.obj.MeshHooks.Lookup(slot, &p)
-		if err == nil {
-			err = errors.Join(d.obj.MeshStages.Put(slot, p), p.Close())
-		}
-		if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-			return fmt.Errorf("stage %d: %w", slot, err)
-		}
 	}
 	return nil
 }

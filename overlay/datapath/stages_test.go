@@ -1,6 +1,7 @@
 package datapath
 
 import (
+	"errors"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -154,15 +155,17 @@ func TestPolicySurvivesAnotherLayout(t *testing.T) {
 	expect(t, "from the stack", d.obj.FromStack, syn, atIn)
 }
 
-func TestBalancerOfEarlierVersionKeepsWorking(t *testing.T) {
-	d, _ := loaded(t)
+// Release 0.7 leaves its load balancer in both arrays.
+func TestBalancerOutlastsItsCopy(t *testing.T) {
+	d, dir := loaded(t)
 	addContainers(t, d)
-	check(t, d.obj.MeshHooks.Put(uint32(0), stub(t, atBalancer)))
+	hooks, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 8})
+	check(t, err)
+	path, balancer := filepath.Join(dir, "mesh_hooks"), stub(t, atBalancer)
+	check(t, errors.Join(hooks.Pin(path), hooks.Put(uint32(0), balancer), d.obj.MeshStages.Put(uint32(0), balancer), hooks.Close()))
 	d = reload(t, d)
 	expect(t, "from a container", d.obj.FromContainer, syn, atBalancer)
-	var have uint32
-	check(t, d.obj.MeshHooks.Lookup(slotForwardContainer, &have))
-	if want, err := d.idOf(d.obj.ForwardContainer); err != nil || have != want {
-		t.Errorf("that balancer calls program %d, want ours, %d, which knows policy (%v)", have, want, err)
+	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("want no pinned copy, got %v", err)
 	}
 }

@@ -318,15 +318,6 @@ struct {
 	__uint(pinning, LIBBPF_PIN_BY_NAME);
 } mesh_delivery SEC(".maps");
 
-/* A copy of the first slots of mesh_stages, for the programs of earlier versions: see ../stages.go. */
-struct {
-	__uint(type, BPF_MAP_TYPE_PROG_ARRAY);
-	__uint(max_entries, 8);
-	__type(key, __u32);
-	__type(value, __u32);
-	__uint(pinning, LIBBPF_PIN_BY_NAME);
-} mesh_hooks SEC(".maps");
-
 /* Must not be pinned, see hook.h: names change while no resolver runs. */
 struct {
 	__uint(type, BPF_MAP_TYPE_PROG_ARRAY);
