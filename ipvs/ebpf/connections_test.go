@@ -203,29 +203,35 @@ func TestTableExpiresWhatServersHaveGivenUp(t *testing.T) {
 	})
 }
 
-// The table of release e07b89ce is full of closed connections, which look like half-closed ones.
-func TestTableHasRoomAfterAnUpgrade(t *testing.T) {
+// socketless is a container without sockets. It resets its connection when it is probed.
+type socketless struct{ *conn }
+
+func (socketless) Ended(uint32, netip.Addr) bool { return false }
+
+func (socketless) Sockets(uint32, netip.Addr, func(local, remote netip.AddrPort)) bool { return true }
+
+func (s socketless) Probe(uint32, netip.Addr, [][2]netip.AddrPort) error {
+	s.send(byServer, rst, "")
+	return nil
+}
+
+// A busy connection outlasts any number of upgrades. If it began under release 0.5, its entry has only flags, and no tracking.
+func TestTableExpiresUntrackedConnections(t *testing.T) {
 	p := newPair(t)
-	all := p.fill(toLocalTask, 1)
-	quiet, halfClosed := all[0], all[1]
-	for _, c := range all[2:] {
-		c.shut(byClient)
-	}
-	p.a.pass(10)
-	halfClosed.shut(byClient)
+	open, halfClosed := p.conn(toLocalTask, 1, 1), p.conn(toLocalTask, 1, 2)
+	p.a.want("two connections", open.open() && halfClosed.open() && halfClosed.shut(byClient))
 	for k, f := range p.a.entries() {
 		f.Tracking = conntable.Tracking{}
 		p.a.must(p.a.b.objects.Flows.Put(&k, &f))
 	}
-	p.a.must(emptyMap(p.a.b.objects.Occupancy))
-	p.a.must(emptyMap(p.a.b.objects.Uses))
-	p.wait(10)
-	p.a.want("no crowded table", p.a.counts().Occupied() == modelLimit*2/3 && p.a.openTCP() == 1)
-	p.a.want("the half-closed connection to work", halfClosed.say(byServer))
-	p.wait(unclearSeconds + 1)
-	p.a.want("only the open one to stay", p.a.counts().Occupied() == 1 && quiet.say(byServer))
-	p.a.want("its end", quiet.shut(byClient) && quiet.shut(byServer))
+	p.wait(86400)
+	p.a.want("both to work", open.say(byClient) && halfClosed.say(byServer))
+	p.a.want("their ends", open.shut(byClient) && open.shut(byServer) && halfClosed.shut(byServer))
 	p.wait(conntable.TimeWait + 1)
+	p.a.want("only the one with an unnoted FIN to stay", p.a.counts().Occupied() == 1)
+	p.a.b.CheckContainers(socketless{halfClosed})
+	p.wait(conntable.TimeWait + 1)
+	p.wait(conntable.ResetTime + 1)
 	p.a.wantEmpty()
 }
 

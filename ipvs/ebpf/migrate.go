@@ -114,9 +114,6 @@ func migratePair(from, to *ebpf.Map, k, v []byte, value conversion) error {
 	if c.key.Direction == reverseFlow {
 		front, back = other, c
 	}
-	if int32(front.Seen-back.Seen) > 0 { // releases up to 0.5 noted the client's packets only in the forward entry
-		back.Seen = front.Seen
-	}
 	// The reverse entry comes first, or the programs would restore it.
 	return errors.Join(err, ifNew(to, &back.key, &back.flow), ifNew(to, &front.key, &front.flow))
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/btf"
 
-	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/test/support/need"
 )
@@ -94,23 +93,6 @@ func TestConnectionsSurviveAnotherLayout(t *testing.T) {
 			t.Errorf("the connection to %s: %v", task, got)
 		}
 	}
-}
-
-// Release e07b89ce has noted the packets of a client only in the forward entry.
-func TestFlowsWithoutResponsesSurviveAnUpgrade(t *testing.T) {
-	r := newOwnRig(t)
-	r.set(busyState())
-	before := r.begin(20000, 20020)
-	for k, f := range r.entries() {
-		if k.Direction == reverseFlow {
-			f.Seen -= conntable.IdleTime + 1
-			r.must(r.b.objects.Flows.Put(&k, &f))
-		}
-	}
-	r.upgrade()
-	r.set(busyState())
-	r.want("nothing to expire", len(r.sweep().expired) == 0)
-	before.goOn("after the first sweep")
 }
 
 // A different map size also counts as a different layout.

@@ -45,7 +45,7 @@ func TestTableAgainstModel(t *testing.T) {
 			for len(m.list) > 0 {
 				m.close(m.list[0])
 			}
-			m.wait(unclearSeconds+1, true)
+			m.wait(conntable.GivenUpTime+1, true)
 			m.a.wantEmpty()
 			m.b.wantEmpty()
 		})

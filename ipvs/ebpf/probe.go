@@ -8,7 +8,7 @@ import (
 )
 
 // This file has the probes that an entry node sends under pressure. Usually the backend's node finds stale connections, see
-// conntable.Proof. It cannot if it has no eBPF, if its meshd is stopped or of an earlier release, or if the task's sockets are unknown.
+// conntable.Proof. It cannot if it has no eBPF, if its meshd is stopped, or if the task's sockets are unknown.
 
 const (
 	// givenUpSeconds is the silence after which a backend has stopped repeating a segment. TCP does so at least every two minutes.

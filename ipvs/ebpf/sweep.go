@@ -37,7 +37,7 @@ type sweep struct {
 	backends map[backendKey]bool
 	missing  map[backendKey]uint32
 
-	expired, unclear []tracked
+	expired []tracked
 	// stale is a sample of the connections from outside that only a probe from this node can check.
 	stale sample
 	// watching says that there are connections which may go stale without another packet.
@@ -73,7 +73,6 @@ func (s *sweep) scan(found *conntable.Counts) error {
 		}
 		s.examine(tracked{k, f})
 	}
-	s.expireUnclear(found.Occupied())
 	s.uses.after = maps.Collect(all[useKey, use](s.maps.Uses, &s.err))
 	return s.err
 }
@@ -81,15 +80,13 @@ func (s *sweep) scan(found *conntable.Counts) error {
 func (s *sweep) examine(c tracked) {
 	idle := s.idle(c.Seen)
 	switch {
-	case len(s.expired)+len(s.unclear) >= maxExpired:
+	case len(s.expired) >= maxExpired:
 		s.watching = true
 	case c.hasExpired(idle):
 		s.expired = append(s.expired, c)
 	case c.key.Direction != reverseFlow:
 	case s.hasLostContainer(c):
 		s.expired = append(s.expired, c)
-	case c.isUnclear():
-		s.unclear, s.watching = append(s.unclear, c), true
 	case !c.key.isUDP():
 		s.examineSocket(c, idle)
 	}
@@ -109,11 +106,8 @@ func (s *sweep) examineSocket(c tracked, idle int32) {
 
 // hasExpired reports whether a connection has timed out. For a forward entry, that holds only if it has lost its reverse one.
 func (c tracked) hasExpired(idle int32) bool {
-	switch {
-	case c.key.isUDP():
+	if c.key.isUDP() {
 		return idle > conntable.IdleTime
-	case c.isUnclear():
-		return idle > unclearSeconds
 	}
 	return c.Tracking.Expired(idle) || c.ended() && idle > conntable.TimeWait
 }

@@ -1,7 +1,6 @@
 package ebpf
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -16,32 +15,8 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 )
 
-// formerFlows is the pin of a table of another size or layout, until its connections are copied.
+// formerFlows is the pin of a table of another size or kind, until its connections are copied.
 const formerFlows = "former_flows"
-
-// flowV1 is struct flow up to release 0.5.
-type flowV1 struct {
-	Flags, Seen uint32
-	// State is 1 after the FIN of a direction, and 2 after its acknowledgement. Awaited acknowledges the SYN|ACK, and then the FIN.
-	Out, In struct{ Awaited, State uint32 }
-}
-
-func (v flowV1) upgraded() flow {
-	const closing = 8 // after both FINs, or after a reset that may be forged
-	sent := func(own, other uint32) conntable.Sent {
-		return conntable.Sent(flag(own > 0, uint32(conntable.Fin)) | flag(other == 2, uint32(conntable.LastAck)))
-	}
-	t := conntable.Tracking{FarFin: v.In.Awaited, NearFin: v.Out.Awaited}
-	t.Far, t.Near = sent(v.In.State, v.Out.State), sent(v.Out.State, v.In.State)
-	if v.Flags&closing != 0 {
-		t.Far |= conntable.LikelyReset
-	}
-	if t.Closed() || v.Flags&flowAssured == 0 {
-		t.Account = conntable.Expiring
-	}
-	awaited := cmp.Or(v.Out.Awaited, v.In.Awaited)
-	return flow{Flags: v.Flags&^closing | flag(awaited != 0, flowAccepted), Seen: v.Seen, Awaited: awaited, Tracking: t}
-}
 
 // Inherited reports whether an earlier process has left a table of connections that this filter will use or copy.
 func (f *Filter) Inherited() bool {
@@ -55,8 +30,7 @@ func (f *Filter) Inherited() bool {
 }
 
 func readable(flows *ebpf.Map) bool {
-	size := int(flows.ValueSize())
-	return int(flows.KeySize()) == binary.Size(flowKey{}) && (size == binary.Size(flow{}) || size == binary.Size(flowV1{}))
+	return int(flows.KeySize()) == binary.Size(flowKey{}) && int(flows.ValueSize()) == binary.Size(flow{})
 }
 
 // takeOver calls install, and copies the connections of a former table if there is one. Until it has the last ones that the former
@@ -86,7 +60,7 @@ func (k *kernel) takeOver(dir string, install func() error) error {
 
 // copyFlows copies what has changed in a former table since it had the given entries, and returns those that it has now.
 func (k *kernel) copyFlows(former *ebpf.Map, before map[flowKey]flow) (map[flowKey]flow, error) {
-	now, err := readFlows(former)
+	now, err := datapath.NewTable[flowKey, flow](formerFlows, former).All()
 	if err != nil {
 		return nil, fmt.Errorf("read former connections: %w", err)
 	}
@@ -115,12 +89,4 @@ func (k *kernel) copyFlows(former *ebpf.Map, before map[flowKey]flow) (map[flowK
 		}
 	}
 	return now, nil
-}
-
-func readFlows(m *ebpf.Map) (map[flowKey]flow, error) {
-	if int(m.ValueSize()) == binary.Size(flow{}) {
-		return datapath.NewTable[flowKey, flow](formerFlows, m).All()
-	}
-	flows := map[flowKey]flow{}
-	return flows, datapath.NewTable[flowKey, flowV1](formerFlows, m).Each(func(k flowKey, v flowV1) { flows[k] = v.upgraded() })
 }

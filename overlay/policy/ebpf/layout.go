@@ -86,10 +86,9 @@ type (
 )
 
 const (
-	flowInbound  = 1
-	flowEnded    = 16
-	flowAccepted = 64
-	flowAssured  = 2048
+	flowInbound = 1
+	flowEnded   = 16
+	flowAssured = 2048
 )
 
 // port is in network byte order.
