@@ -35,8 +35,7 @@ func MACFor(a netip.Addr) string {
 // resolve a MAC address, see link.Silence.
 func routerMAC() datapath.MAC { return datapath.MAC{0x02, 0x6d, 0x65, 0x73, 0x68, 0x01} }
 
-// nodeMAC returns the source address of a node's tunnelled frames (0x6e is "n"). Nodes of earlier versions without eBPF
-// use it to recognise where a connection entered the cluster.
+// nodeMAC returns the source address of a node's tunnelled frames (0x6e is "n").
 func nodeMAC(node netip.Addr) datapath.MAC {
 	b := shortID(node)
 	mac := datapath.MAC{0x02, 0x6e, b[0], b[1], b[2], b[3]}

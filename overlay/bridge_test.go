@@ -5,7 +5,6 @@ import (
 	"maps"
 	"net"
 	"net/netip"
-	"strings"
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
@@ -123,26 +122,6 @@ func TestDriftIsRepairedByBridge(t *testing.T) {
 		if !n.repairs(what, d) {
 			break
 		}
-	}
-}
-
-// Earlier versions chose marks by the frames' MAC addresses.
-func TestSetsOfEarlierVersions(t *testing.T) {
-	l := newLab(t, 2, onBridge)
-	n := l.nodes[0]
-	a := n.container().process().join(userNetwork(1), "10.0.1.2")
-	b := l.nodes[1].container().join(userNetwork(1), "10.0.1.3")
-	l.settle(a, b)
-	n.kill()
-	l.nft(n, `flush chain inet meshd_edge tunnel; delete map inet meshd_edge marks4; delete map inet meshd_edge marks6;
-		add map inet meshd_edge entries { type ether_addr : mark; }; add element inet meshd_edge entries { 02:6e:c0:00:02:02 : 0x6d000202 };
-		add rule inet meshd_edge arrive iifname mesh-vx0 meta mark set ether saddr map @entries`)
-	n.start()
-	l.settle(a, b)
-	l.pings(a.ns, "10.0.1.3")
-	rules := l.sh("ip", "netns", "exec", n.ns, "nft", "list table inet meshd_edge")
-	if strings.Contains(rules, "entries") || !strings.Contains(rules, "192.0.2.2 : ") {
-		t.Errorf("rules:\n%s", rules)
 	}
 }
 

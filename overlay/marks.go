@@ -96,7 +96,7 @@ func currentMarks(current object.Set) nodeMarks {
 	return out
 }
 
-// preferredMark returns the mark that a node gets unless another node has it. Earlier versions assigned no other marks.
+// preferredMark returns the mark that a node gets unless another node has it.
 func preferredMark(node netip.Addr) uint32 {
 	b := shortID(node)
 	return rule.MarkPrefix | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])

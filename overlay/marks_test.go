@@ -74,8 +74,8 @@ func TestMarksAreUnique(t *testing.T) {
 	}
 }
 
-// Marks of earlier versions stay, since connections carry them.
-func TestMarksOfEarlierVersions(t *testing.T) {
+// The marks of an earlier process stay, since connections carry them.
+func TestMarksOfEarlierProcess(t *testing.T) {
 	victim, intruder := netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("10.0.2.7")
 	held := object.Set{
 		object.Node{Addr: victim}: uint32(0), object.Node{Addr: intruder}: uint32(0),

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/meshd/meshd/overlay/link"
@@ -16,7 +15,7 @@ import (
 type Arrival = probe.Arrival
 
 // Reach sends packets through the tunnel to all peers, and returns when ctx ends what arrived from which peer. A peer responds while its
-// Run runs. If nothing reaches it, or if it is of an earlier release, its packets arrive only if it calls Reach at the same time.
+// Run runs. If nothing reaches it, its packets arrive only if it calls Reach at the same time.
 // The packets have the source address of containers' tunnelled packets, and must pass the same check of the sender.
 func (o *Overlay) Reach(ctx context.Context) (map[netip.Addr]Arrival, error) {
 	s, host, err := o.refreshResponder()
@@ -33,7 +32,7 @@ func (o *Overlay) Reach(ctx context.Context) (map[netip.Addr]Arrival, error) {
 	return o.reach(ctx, peers, false)
 }
 
-// ReachEncrypted is like Reach for WireGuard. The result has the peers with a session, except for those of earlier releases.
+// ReachEncrypted is like Reach for WireGuard. The result has the peers with a session.
 func (o *Overlay) ReachEncrypted(ctx context.Context) (map[netip.Addr]Arrival, error) {
 	if _, _, err := o.refreshResponder(); err != nil {
 		return nil, err
@@ -47,11 +46,7 @@ func (o *Overlay) ReachEncrypted(ctx context.Context) (map[netip.Addr]Arrival, e
 	if len(peers) == 0 {
 		return nil, nil
 	}
-	arrived, err := o.reach(ctx, peers, true)
-	for _, peer := range slices.DeleteFunc(peers, func(a netip.Addr) bool { return o.responder.Responds(a.WithZone("")) }) {
-		delete(arrived, peer)
-	}
-	return arrived, err
+	return o.reach(ctx, peers, true)
 }
 
 func (o *Overlay) reach(ctx context.Context, peers []netip.Addr, encrypted bool) (map[netip.Addr]Arrival, error) {

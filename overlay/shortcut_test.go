@@ -89,7 +89,7 @@ func (l *lab) exchangeDatagrams(a, b *container, size int) {
 	}
 }
 
-// Busy connections bypass the VXLAN device. A node without eBPF checks their headers with the kernel's code, as earlier versions do.
+// Busy connections bypass the VXLAN device. A node without eBPF checks their headers with the kernel's code.
 func TestShortcut(t *testing.T) {
 	need.Programs(t, "ethtool")
 	parallel(t)

@@ -50,8 +50,7 @@ func (d *Driver) redirectQueries(e endpoint) error {
 	return nil
 }
 
-// redirectRunning redirects the queries of containers that joined under an earlier driver, which may have ended before they started, or
-// be of an earlier version.
+// redirectRunning redirects the queries of containers that joined under an earlier driver, which may have ended before they started.
 func (d *Driver) redirectRunning(left []endpoint) {
 	for range resumeAttempts {
 		left = slices.DeleteFunc(left, func(e endpoint) bool {

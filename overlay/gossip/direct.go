@@ -9,8 +9,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// A direct message is a user message of memberlist: a zero byte, the sender's ID, a zero byte and the content. Nodes of earlier versions
-// take it for a report about an unknown node, and ignore it.
+// A direct message is a user message of memberlist: a zero byte, the sender's ID, a zero byte and the content.
 
 // maxOutbox limits the direct messages that wait to be sent. Further ones are dropped.
 const maxOutbox = 256

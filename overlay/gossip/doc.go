@@ -9,10 +9,9 @@
 // while the daemon restarts or is starved of CPU. Both an accepted and a refused connection count as a response. A machine that
 // does not respond for about a second is considered down.
 //
-// Memberlist (SWIM) tracks membership and carries these reports. It also probes the daemons, at a low rate, and interoperates with
-// nodes of earlier versions, which detect failures through memberlist only. This node therefore also checks each node that
-// memberlist considers dead. All packets are encrypted (AES-256-GCM) with keys that managers give only to members (SetKeys). No
-// port is opened before the first key arrives. The seeds are the nodes that the managers list.
+// Memberlist (SWIM) tracks membership and carries these reports. It also probes the daemons, at a low rate, and this node
+// checks each node that memberlist considers dead. All packets are encrypted (AES-256-GCM) with keys that managers give only to
+// members (SetKeys). No port is opened before the first key arrives. The seeds are the nodes that the managers list.
 //
 // Nodes whose port never accepted a connection from this node count as alive, since a filter or NAT may block
 // the port. If most nodes seem dead at once, none are taken out of service. They are only doubted (down.go).

@@ -30,7 +30,7 @@ const (
 	// probe round.
 	reapedAfter = 15 * time.Minute
 	// maxName and maxMeta limit a node's name and metadata in bytes. With them the state of maxUnlisted nodes
-	// is smaller than baseMessage. IDs have 25 bytes, and watchingMeta 8.
+	// is smaller than baseMessage. IDs have 25 bytes.
 	maxName, maxMeta = 64, 16
 	// version is the protocol version of all nodes, that of memberlist.DefaultLANConfig.
 	version = memberlist.ProtocolVersion2Compatible

@@ -99,11 +99,11 @@ func (g *Gossip) update(ctx context.Context, s *view, checks *errgroup.Group) (n
 		g.log.Error("gossip key update failed", "error", err)
 	}
 	here := alive(list)
-	s.observe(g.cfg.NodeID, members, here, announcing(list, leavingMeta))
+	s.observe(g.cfg.NodeID, members, here, leaving(list))
 	s.checkUnanswered(g.takeUnanswered())
 	maps.DeleteFunc(here, func(id string, _ bool) bool { return id != g.cfg.NodeID && !s.reached[id] })
 	g.mu.Lock()
-	g.alive, g.watched = here, watched(g.cfg.NodeID, members, announcing(list, watchingMeta), s.answering())
+	g.alive, g.watched = here, watched(g.cfg.NodeID, members, here, s.answering())
 	g.mu.Unlock()
 	changed = g.decide(s)
 	return g.startChecks(ctx, s, members, checks), changed

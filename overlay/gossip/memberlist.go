@@ -70,12 +70,8 @@ type delegate struct {
 	unanswered func(id string)
 }
 
-// The metadata of nodes.
-const (
-	leavingMeta = "leaving"
-	// watchingMeta marks a node that probes its successors (watch.go). Nodes of earlier versions have no metadata.
-	watchingMeta = "watching"
-)
+// leavingMeta is the metadata of a node that shuts down.
+const leavingMeta = "leaving"
 
 // NodeMeta implements memberlist.Delegate.
 func (d delegate) NodeMeta(int) []byte {
@@ -102,11 +98,11 @@ func (d debugLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// announcing returns the live members that have this metadata.
-func announcing(list *roster, meta string) map[string]bool {
+// leaving returns the live members that have announced their shutdown.
+func leaving(list *roster) map[string]bool {
 	out := map[string]bool{}
 	for _, n := range list.Members() {
-		if string(n.Meta) == meta {
+		if string(n.Meta) == leavingMeta {
 			out[n.Name] = true
 		}
 	}

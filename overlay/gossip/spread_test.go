@@ -23,7 +23,7 @@ func TestUpdatesDoNotWaitForTicks(t *testing.T) {
 	tick.Wake(n.updates)
 	eventually.Within(10*time.Second).NoError(c.t, "others have heard the news", func() error {
 		for _, other := range c.nodes[1:] {
-			if !announcing(other.memberlist(), leavingMeta)[n.cfg.NodeID] {
+			if !leaving(other.memberlist())[n.cfg.NodeID] {
 				return errors.New("one has not")
 			}
 		}

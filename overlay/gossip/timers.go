@@ -51,8 +51,7 @@ const (
 	blockedAfter = 2 * time.Minute
 )
 
-// Timers of memberlist, which monitors daemons and nodes of earlier versions. They can be slow, since spread sends updates
-// immediately.
+// Timers of memberlist, which monitors daemons. They can be slow, since spread sends updates immediately.
 const (
 	probeInterval = 5 * time.Second
 	probeTimeout  = 200 * time.Millisecond

@@ -399,7 +399,7 @@ func TestForgedLeave(t *testing.T) {
 	}
 	eventually.Within(limit).NoError(c.t, "all nodes have received it", func() error {
 		for i, n := range c.running() {
-			if said := announcing(n.memberlist(), leavingMeta); len(said) != len(c.all)-1 {
+			if said := leaving(n.memberlist()); len(said) != len(c.all)-1 {
 				return fmt.Errorf("node %d has received it for %v", i, said)
 			}
 		}

@@ -69,8 +69,8 @@ func (g *Gossip) probeWatched(peers map[string]*watchedPeer, now time.Time) {
 }
 
 // watched returns the members that node self must probe: its successors in ID order, up to the second one that is itself a watcher.
-// Every node then has two watchers, even though nodes of earlier versions do not watch. Only members in can are considered; see
-// view.answering.
+// Every node then has two watchers, even though nodes without a running daemon do not watch. Only members in can are considered;
+// see view.answering.
 func watched(self string, members []Member, watching, can map[string]bool) []Member {
 	var before, after []Member
 	for _, m := range members {

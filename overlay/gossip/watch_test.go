@@ -24,7 +24,7 @@ func TestWatched(t *testing.T) {
 		{"after the last comes the first", "e", "a b c d e", "a b c d", "a b"},
 		{"a dead one is left out", "b", "a b d e", "a d e", "d e"},
 		{"one whose daemon is away does not watch", "b", "a b d e", "a c d e", "c d e"},
-		{"earlier versions do not watch", "b", "b a", "a c d e", "c d e a"},
+		{"only one other daemon runs", "b", "b a", "a c d e", "c d e a"},
 		{"nobody else", "b", "b", "", ""},
 	} {
 		var got []string

@@ -166,7 +166,7 @@ func dropForeignICMPError(subnet netip.Prefix) []expr.Any {
 	return slices.Concat(exprs, quoted, rule.Discard())
 }
 
-// claimComment differs from the comment of earlier versions, so that their rule is replaced.
+// claimComment ends in a number that changes whenever the rule does, so that the rule of another version is replaced.
 func claimComment(subnet netip.Prefix) string { return subnet.Masked().String() + " 2" }
 
 // addQueries redirects containers' queries from port 53 of the node's address to the port of its resolver, and

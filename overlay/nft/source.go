@@ -28,7 +28,7 @@ type Sender struct {
 	WireGuard [2]uint16
 }
 
-// senderFormat is the format of the comment of each rule. It differs from that of earlier versions, so that their rules are replaced.
+// senderFormat is the format of the comment of each rule. It changes whenever the rules do, so that old ones are replaced.
 const senderFormat = "from %s %d %d %d"
 
 // matches returns what each rule matches. The tunnel has no rule for IPv6, since nftables cannot update the

@@ -68,7 +68,7 @@ const (
 	rankTunnelMTU
 	rankSlot
 	rankHook
-	rankScrubbed // the programs of earlier versions on containers' interfaces would drop such packets
+	rankScrubbed // a container's interface must have our programs before it gets such packets
 	rankNeighbour
 	rankRoute
 	rankInsideRoute

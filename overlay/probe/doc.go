@@ -10,7 +10,4 @@
 //	TCP whose checksum the card computes a small packet
 //	the largest packet of the route      such a TCP segment, and the largest packet of the route back
 //	a packet of some size                a packet of that size
-//
-// Releases up to 0.6 have no responder. Their doctor sends messages through the tunnel at the same time as ours, and both note what
-// arrives.
 package probe

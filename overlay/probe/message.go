@@ -27,13 +27,13 @@ const (
 type role byte
 
 const (
-	// roleNotice needs none. Releases without a responder send only these.
+	// roleNotice needs none.
 	roleNotice role = iota
 	roleRequest
 	roleResponse
 )
 
-// message is the data of a packet. Earlier releases read the same format, up to withTCP. The first one sends it without the field to.
+// message is the data of a packet.
 type message struct {
 	from netip.Addr
 	// size is the size of the sender's full packets in bytes.
@@ -78,20 +78,16 @@ func (m message) appendTo(b []byte, length int) []byte {
 }
 
 func parseMessage(packet []byte) (m message, ok bool) {
-	const shortest, longest = 21, 51
-	packet, ok = bytes.CutPrefix(packet, []byte(magic))
-	if !ok || len(packet) < shortest {
+	const length = 51
+	b, ok := bytes.CutPrefix(packet, []byte(magic))
+	if !ok || len(b) < length {
 		return m, false
 	}
-	var b [longest]byte // what an earlier release leaves out is zero
-	copy(b[:], packet)
 	number := func(at int) uint32 { return binary.BigEndian.Uint32(b[at:]) }
+	addr := func(at int) netip.Addr { return netip.AddrFrom16([16]byte(b[at:])).Unmap() }
 	m = message{
-		from: netip.AddrFrom16([16]byte(b[:])).Unmap(), size: int(number(16)), shape: shape(b[20]),
+		from: addr(0), size: int(number(16)), shape: shape(b[20]), to: addr(21),
 		withTCP: b[37] == 1, role: role(b[38]), exchange: number(39), serial: number(43), length: int(number(47)),
-	}
-	if to := [16]byte(b[21:]); to != [16]byte{} {
-		m.to = netip.AddrFrom16(to).Unmap()
 	}
 	return m, m.shape < shapes
 }

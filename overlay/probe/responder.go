@@ -47,8 +47,6 @@ type Responder struct {
 	// out is nil while nothing is sent.
 	out       *senders
 	exchanges []*exchange
-	// responding has the peers that have sent a request or a response.
-	responding map[netip.Addr]bool
 }
 
 // Set replaces the routes, which the caller must not modify afterwards. The next call repeats what has failed.
@@ -57,11 +55,6 @@ func (r *Responder) Set(routes Routes) error {
 	defer r.opening.Unlock()
 	r.mu.Lock()
 	r.routes = routes
-	for peer := range r.responding {
-		if _, known := routes.Peers[peer]; !known {
-			delete(r.responding, peer)
-		}
-	}
 	r.mu.Unlock()
 	return r.updateSockets()
 }
@@ -75,13 +68,6 @@ func (r *Responder) Start() (stop func(), err error) {
 		return r.updateSockets()
 	}
 	return func() { _ = change(-1) }, change(1) // only opening fails
-}
-
-// Responds reports whether a peer has shown that its release has a Responder.
-func (r *Responder) Responds(peer netip.Addr) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.responding[peer]
 }
 
 // updateSockets opens the sockets that the routes need, and closes the others. r.opening is held.
@@ -120,11 +106,8 @@ func (r *Responder) updateSenders(needed bool) (err error) {
 
 func (r *Responder) listen(t tap) error {
 	l, err := t.listen(func(m message, p received) {
-		if t.carriesTCP() {
-			if !isIntactTCP(p) {
-				return
-			}
-			m.shape = shapeTCP // earlier releases do not say so
+		if t.carriesTCP() && !isIntactTCP(p) {
+			return
 		}
 		r.receive(m, Link{m.from, t.encrypted})
 	})
@@ -142,7 +125,7 @@ func (r *Responder) listen(t tap) error {
 // r.mu is held.
 func (r *Responder) isFromPeer(m message) bool {
 	_, known := r.routes.Peers[m.from]
-	return known && (!m.to.IsValid() || m.to == r.routes.Local)
+	return known && m.to == r.routes.Local
 }
 
 func (r *Responder) receive(m message, from Link) {
@@ -150,12 +133,6 @@ func (r *Responder) receive(m message, from Link) {
 	defer r.mu.Unlock()
 	if !r.isFromPeer(m) {
 		return
-	}
-	if m.role != roleNotice {
-		if r.responding == nil {
-			r.responding = map[netip.Addr]bool{}
-		}
-		r.responding[m.from] = true
 	}
 	for _, e := range r.exchanges {
 		e.note(m, from)

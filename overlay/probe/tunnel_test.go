@@ -26,17 +26,6 @@ func TestFrameRoundTrip(t *testing.T) {
 	}
 }
 
-// Earlier versions do not name the receiver, and fill their frames with zeros.
-func TestMessagesOfEarlierVersions(t *testing.T) {
-	const data = "meshd reaches \x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\xff\xff\xc0\x00\x02\x01\x00\x00\x05\xdc\x01"
-	want := message{from: netip.MustParseAddr("192.0.2.1"), size: 1500, shape: shapeFull}
-	for _, zeros := range []int{11, 1400} {
-		if got, ok := parseMessage(append([]byte(data), make([]byte, zeros)...)); !ok || got != want {
-			t.Errorf("%d zeros: got %+v, want %+v", zeros, got, want)
-		}
-	}
-}
-
 func FuzzParseMessage(f *testing.F) {
 	f.Add(message{size: 1500, shape: shapeSized, role: roleResponse, length: 1 << 31}.appendTo(nil, 0))
 	f.Fuzz(func(t *testing.T, data []byte) {

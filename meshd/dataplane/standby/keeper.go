@@ -31,7 +31,7 @@ type Names struct {
 	Limited []netip.Addr `json:",omitempty"`
 }
 
-// file is the content of the file. Earlier versions read it as a dns.State.
+// file is the content of the file.
 type file struct {
 	Names
 	// Writer identifies the daemon.

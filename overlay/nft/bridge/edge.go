@@ -83,10 +83,6 @@ const kindQuery = "query"
 // PutEdge replaces the rules in one transaction. The sets keep their elements.
 func PutEdge(e Edge) error {
 	return table.Change("table "+EdgeTable, func(c *nftables.Conn) error {
-		former, err := formerSets(c)
-		if err != nil {
-			return err
-		}
 		t := c.AddTable(edgeTable())
 		for _, s := range edgeSets() {
 			if err := nftset.Create(c, s, nil); err != nil {
@@ -97,9 +93,6 @@ func PutEdge(e Edge) error {
 		for _, ch := range edgeChains(t) {
 			chains[ch.Name] = c.AddChain(ch)
 			c.FlushChain(ch)
-		}
-		for _, s := range former {
-			c.DelSet(s)
 		}
 		icmp := c.AddChain(&nftables.Chain{Name: edgeErrors, Table: t})
 		c.FlushChain(icmp)

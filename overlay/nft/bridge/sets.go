@@ -26,9 +26,6 @@ const (
 	setMarks4 = "marks4"
 	setMarks6 = "marks6"
 	setUp     = "up" // marks
-	// setEntries is what the first release has instead of setMarks4 and setMarks6: marks by the source MAC of
-	// tunnelled frames.
-	setEntries = "entries"
 	// The addresses on the mesh network of containers without external access.
 	setIsolated4 = "isolated4"
 	setIsolated6 = "isolated6"
@@ -219,19 +216,6 @@ func readSets(names ...string) (map[string][]nftables.SetElement, error) {
 		}
 	}
 	return out, nil
-}
-
-// formerSets lists the existing sets that only the first release has.
-func formerSets(c *nftables.Conn) ([]*nftables.Set, error) {
-	t, err := table.Find(c, EdgeTable, edgeTable().Family)
-	if err != nil || t == nil {
-		return nil, err
-	}
-	sets, err := c.GetSets(t)
-	if err != nil {
-		return nil, fmt.Errorf("nftables: sets of table %s: %w", EdgeTable, err)
-	}
-	return slices.DeleteFunc(sets, func(s *nftables.Set) bool { return s.Name != setEntries }), nil
 }
 
 // notAllowed: iifname . ether saddr != @macs; iifname . ip saddr != @addrs4; ip6 for IPv6.

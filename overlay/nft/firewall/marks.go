@@ -22,8 +22,6 @@ const openMark = wellknown.OpenMark
 const (
 	markIn, unmarkIn   = "mark_in", "unmark"
 	markOut, unmarkOut = "mark_out", "unmark_out"
-	// formerMarkIn is the name of markIn up to version 0.7. It is a keyword of nft, which refuses a saved ruleset with such a chain.
-	formerMarkIn = "mark"
 )
 
 // marksWriter fills a table of marks in one transaction.
