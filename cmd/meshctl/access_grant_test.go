@@ -5,7 +5,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/meshd/access"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -151,14 +149,6 @@ func TestExamplesNeedOnlyHostsAndPorts(t *testing.T) {
 	t.Setenv("POSTGRES_PASSWORD", "x")
 	examples, _ := filepath.Abs("../../examples")
 	s := upgradedShop(t)
-	s.Control.Change(t, func(tx *store.Tx) error {
-		for _, n := range tx.Nodes() {
-			next := *n
-			next.Description.Engine.Plugins = append(slices.Clip(n.Description.Engine.Plugins), store.Plugin(feature.Primaries))
-			tx.Update(&next)
-		}
-		return nil
-	})
 	os.CopyFS(".", os.DirFS(examples))
 	text, _ := os.ReadFile("guestbook/compose.yaml")
 	s.saveFiles("guestbook/stack.yaml", strings.Replace(string(text), "build: .", "image: python", 1), "key", "sesame")

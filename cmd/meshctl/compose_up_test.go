@@ -120,3 +120,18 @@ func TestUnlimitedRestartsAreOneVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestComposeUpKeepsTheConstraintOfRelease07(t *testing.T) {
+	const former = "engine.labels.mesh.capability!=2"
+	s := upgradedShop(t)
+	s.saveProject(`web: {volumes: ["./run.sh:/run.sh:ro"], deploy: {placement: {constraints: [node.role==manager]}}}`)
+	if err := os.WriteFile("run.sh", []byte("#!/bin/sh\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	s.wantOf(0, "compose up -d")
+	if got := s.Control.Service("shop_web").Spec.TaskTemplate.Placement.Constraints; slices.Contains(got, former) {
+		t.Errorf("a new service has the constraints %q", got)
+	}
+	s.wantOf(0, "service update --detach --no-resolve-image --constraint-add "+former+" shop_web")
+	s.wantOf(0, "compose up --dry-run", "No changes")
+}

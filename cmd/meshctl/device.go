@@ -44,7 +44,7 @@ func deviceCommand(dockerCLI command.Cli) *cobra.Command {
 		Use: "entry NODE|ADDRESS", Short: "Name the node or the floating IP that the endpoint of devices leads to", Args: cli.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			entry := report.DeviceEntry{Entry: args[0]}
-			return meshapi.Explain(meshapi.New(dockerCLI.Client()).Post(cmd.Context(), report.DeviceEntryPath, entry, nil))
+			return meshapi.New(dockerCLI.Client()).Post(cmd.Context(), report.DeviceEntryPath, entry, nil)
 		},
 	})
 	for _, cmd := range root.Commands() {

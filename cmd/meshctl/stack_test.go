@@ -261,17 +261,6 @@ func TestStackRollbackMovesAPort(t *testing.T) {
 	s.want(0, "rollback -d shop 3", "+ Port", "- Port")
 }
 
-func TestStackBeforeAnUpgrade(t *testing.T) {
-	s := newShop(t)
-	s.want(1, "diff", "needs cluster level 2")
-	s.want(0, "deploy", "Creating service shop_web")
-	s.Control.Upgrade(t)
-	s.edit("web:1", "web:2")
-	s.want(0, "deploy")
-	s.want(0, "history shop", "found running")
-	s.want(0, "rollback -d shop", "web:2 -> web:1")
-}
-
 func TestStackOnADaemonWithoutDrafts(t *testing.T) {
 	s := newShop(t)
 	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
@@ -281,7 +270,7 @@ func TestStackOnADaemonWithoutDrafts(t *testing.T) {
 		}
 		s.Server.ServeHTTP(w, r)
 	})))
-	s.want(1, "diff", "needs a newer meshd")
+	s.want(1, "diff", "own socket")
 	s.want(0, "deploy", "Creating service shop_web")
 	s.want(0, "ls", "shop")
 }

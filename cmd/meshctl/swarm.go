@@ -73,7 +73,7 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().String("volumes", "", `What a task does if the node with its volume cannot take it: wait ("pinned"), or start elsewhere with an empty volume ("anywhere")`)
 	labels["log-limit"] = label.LogLimit
 	cmd.Flags().String("log-limit", "",
-		`Size of a new task's log if neither its service nor its engine limits it, or "off" (`+label.DefaultLogLimit+" in a new swarm)")
+		`Size of a new task's log if neither its service nor its engine limits it, or "off" (default `+label.DefaultLogLimit+")")
 	roots := cmd.Flags().String("acme-roots", "", "File of PEM certificates that the directory's own one is checked with (default those of the system)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		added := map[string]string{}

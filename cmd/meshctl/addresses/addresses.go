@@ -36,12 +36,7 @@ func Change(ctx context.Context, dockerCLI command.Cli, action, addr string, bod
 	}
 	var a report.Address
 	if err := meshapi.New(dockerCLI.Client()).Post(ctx, path+"/"+action, body, &a); err != nil {
-		return meshapi.Explain(err)
-	}
-	spec, _ := body.(report.AddressSpec)
-	update, _ := body.(report.AddressUpdate)
-	if (spec.HookTimeout != nil || update.HookTimeout != nil) && a.HookTimeout == 0 {
-		return fmt.Errorf(`the manager has ignored --hook-timeout for %s: upgrade meshd, and set it with "meshctl address update"`, addr)
+		return err
 	}
 	if a.Problem != "" {
 		fmt.Fprintf(dockerCLI.Err(), "WARNING: %s: %s\n", a.Address, terminal.Printable(a.Problem))
@@ -60,7 +55,7 @@ func Remove(ctx context.Context, dockerCLI command.Cli, addr string) error {
 	}
 	body, err := meshapi.New(dockerCLI.Client()).Do(ctx, http.MethodDelete, path, nil)
 	if err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	var result report.AddressRemoval
 	if err := json.Unmarshal(body, &result); err != nil {
@@ -89,7 +84,7 @@ type row struct {
 func List(ctx context.Context, dockerCLI command.Cli, format string) error {
 	var all []report.Address
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.AddressesPath, nil, &all); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	var rows []formatter.SubContext
 	for _, a := range all {

@@ -43,7 +43,7 @@ type Builder struct {
 func New(ctx context.Context, cli command.Cli) (*Builder, error) {
 	var user access.User
 	err := meshapi.New(cli.Client()).Get(ctx, report.SelfPath, nil, &user)
-	b := &Builder{cli: cli, restricted: err == nil && user.Restricted()} // earlier versions lack the route, and have only admins
+	b := &Builder{cli: cli, restricted: err == nil && user.Restricted()} // the daemon checks each request anyway
 	b.client, err = buildkit.New(ctx, "", buildkit.WithSessionDialer(b.dialSession),
 		buildkit.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return cli.Client().DialHijack(ctx, "/grpc", "h2c", nil)

@@ -28,7 +28,7 @@ func Add(ctx context.Context, dockerCLI command.Cli, req report.AddChannel) (err
 	}
 	var c report.Channel
 	if err := meshapi.New(dockerCLI.Client()).Post(ctx, report.ChannelsPath, req, &c); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	if terminal.MakePrintable(&c); c.Warning != "" {
 		fmt.Fprintln(dockerCLI.Err(), "WARNING:", c.Warning)
@@ -64,7 +64,7 @@ func call(ctx context.Context, dockerCLI command.Cli, method, name, action, succ
 		return err
 	}
 	if _, err := meshapi.New(dockerCLI.Client()).Do(ctx, method, report.ChannelsPath+"/"+name+action, nil); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	_, err := fmt.Fprintln(dockerCLI.Out(), success)
 	return err
@@ -80,7 +80,7 @@ type row struct {
 func List(ctx context.Context, dockerCLI command.Cli, format string) error {
 	var all []report.Channel
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.ChannelsPath, nil, &all); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	var rows []formatter.SubContext
 	for _, c := range all {

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
-	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/client"
 
@@ -36,9 +35,6 @@ func (o *Options) Build(ctx context.Context, cli command.Cli, services []string,
 	chosen, err := p.WithSelectedServices(services, dependencies)
 	if err != nil {
 		return err
-	}
-	if _, err := Pinned(ctx, cli.Client(), p.Name+"_any"); errdefs.IsNotFound(err) { // "up" would not find the images
-		return meshapi.Explain(err)
 	}
 	for name, s := range p.Services {
 		if s.Build != nil {

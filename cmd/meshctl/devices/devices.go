@@ -40,7 +40,7 @@ func Add(ctx context.Context, dockerCLI command.Cli, req report.AddDevice, asCod
 	}
 	var d report.AddedDevice
 	if err := meshapi.New(dockerCLI.Client()).Post(ctx, report.DevicesPath, req, &d); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	terminal.MakePrintable(&d) // wg-quick would run a further line as root
 	file := fmt.Sprintf("[Interface]\n%s\nAddress = %s/32\nDNS = %s\nMTU = %d\n\n[Peer]\nPublicKey = %s\nEndpoint = %s\nAllowedIPs = %s\n",
@@ -94,7 +94,7 @@ func pathOf(name string) string { return report.DevicesPath + "/" + url.PathEsca
 func Renew(ctx context.Context, dockerCLI command.Cli, name string, req report.RenewDevice) error {
 	var d report.Device
 	if err := meshapi.New(dockerCLI.Client()).Post(ctx, pathOf(name)+"/renew", req, &d); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	_, err := fmt.Fprintf(dockerCLI.Out(), "Device %s works until %s.\n", name, d.Expires.Local().Format(time.DateTime))
 	return err
@@ -104,7 +104,7 @@ func Renew(ctx context.Context, dockerCLI command.Cli, name string, req report.R
 func Remove(ctx context.Context, dockerCLI command.Cli, name string) error {
 	began := time.Now()
 	if _, err := meshapi.New(dockerCLI.Client()).Do(ctx, http.MethodDelete, pathOf(name), nil); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	return AwaitRemoval(ctx, dockerCLI, began, name)
 }
@@ -131,7 +131,7 @@ func AwaitRemoval(ctx context.Context, dockerCLI command.Cli, began time.Time, n
 func List(ctx context.Context, dockerCLI command.Cli, format string) error {
 	var all []report.Device
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.DevicesPath, nil, &all); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	if !terminal.ExactFormat(format) {
 		terminal.MakePrintable(&all)

@@ -20,7 +20,7 @@ import (
 func Problems(ctx context.Context, w io.Writer, api meshapi.Client, stack, format string) error {
 	var all report.Problems
 	if err := api.Get(ctx, report.ProblemsPath, url.Values{"stack": {stack}}, &all); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	if terminal.ExactFormat(format) {
 		var rows []formatter.SubContext
@@ -83,8 +83,5 @@ func postProblem(ctx context.Context, api meshapi.Client, id, action string, in,
 	if len(id) < 4 || strings.Trim(id, "0123456789abcdef") != "" {
 		return fmt.Errorf(`%q is not the ID of a problem, or its first four characters: "meshctl problem ls" shows the IDs`, id)
 	}
-	if err := api.Post(ctx, report.ProblemsPath+"/"+id+action, in, out); err != nil {
-		return meshapi.Explain(err)
-	}
-	return nil
+	return api.Post(ctx, report.ProblemsPath+"/"+id+action, in, out)
 }

@@ -54,7 +54,7 @@ func updateData(cmd *cobra.Command, there *CLI, kind, name, file string) (err er
 	}
 	var result report.DataUpdate
 	if err := meshapi.New(there.Client()).Post(cmd.Context(), "/mesh/"+kind+"s/"+name+"/data", want, &result); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	if result.Changed {
 		fmt.Fprintf(there.Out(), "Updated %s %s\n", kind, terminal.Printable(name))

@@ -156,9 +156,6 @@ type deployClient struct {
 
 // ServiceCreate implements client.APIClient.
 func (c *deployClient) ServiceCreate(ctx context.Context, o client.ServiceCreateOptions) (client.ServiceCreateResult, error) {
-	if err := rollout.Require(ctx, c, o.Spec.Labels); err != nil {
-		return client.ServiceCreateResult{}, err
-	}
 	r, err := c.APIClient.ServiceCreate(ctx, o)
 	if err == nil {
 		c.record(ctx, r.ID, o.Spec, false)
@@ -168,9 +165,6 @@ func (c *deployClient) ServiceCreate(ctx context.Context, o client.ServiceCreate
 
 // ServiceUpdate implements client.APIClient.
 func (c *deployClient) ServiceUpdate(ctx context.Context, id string, o client.ServiceUpdateOptions) (client.ServiceUpdateResult, error) {
-	if err := rollout.Require(ctx, c, o.Spec.Labels); err != nil {
-		return client.ServiceUpdateResult{}, err
-	}
 	o.QueryRegistry = o.QueryRegistry || c.resolve
 	r, err := c.APIClient.ServiceUpdate(ctx, id, o)
 	if err == nil {

@@ -66,7 +66,7 @@ func dial(ctx context.Context, api meshapi.Dialer) (net.Conn, error) {
 type final struct{ error }
 
 func refusalOf(resp *http.Response) error {
-	err := meshapi.Explain(meshapi.Refusal(resp))
+	err := meshapi.Refusal(resp)
 	if errdefs.IsUnavailable(err) {
 		return err
 	}

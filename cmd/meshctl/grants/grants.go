@@ -60,7 +60,7 @@ Grants outlast "stack rm". Taking one back does not change the services that use
 			err = api.Get(cmd.Context(), report.GrantsPath, nil, &all)
 		}
 		if err != nil {
-			return meshapi.Explain(err)
+			return err
 		}
 		return write(dockerCLI, *format, slices.DeleteFunc(all, func(g report.Grants) bool { return len(args) == 1 && g.Stack != args[0] }))
 	}

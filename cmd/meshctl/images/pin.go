@@ -3,7 +3,6 @@ package images
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/distribution/reference"
@@ -29,8 +28,5 @@ func Tagged(name string) (string, error) {
 // images only checks that the cluster is able to.
 func Pin(ctx context.Context, cli command.Cli, request report.PinRequest) (refs map[string]string, err error) {
 	err = meshapi.New(cli.Client()).Post(ctx, report.PinPath, request, &refs)
-	if err != nil && err.Error() == "page not found" { // from the engine, which gets all unknown requests
-		err = errors.New("this daemon cannot pass images on to other nodes: upgrade meshd, or use a registry")
-	}
 	return refs, err
 }

@@ -81,7 +81,7 @@ func (f swarmBuilder) makeSwarm(ctx context.Context) error {
 	return nil
 }
 
-// awaitProofs waits until the nodes have tested their networks, and removed the container for that. Earlier releases return an error.
+// awaitProofs waits until the nodes have tested their networks, and removed the container for that. It ignores errors.
 func (f swarmBuilder) awaitProofs(ctx context.Context, api *client.Client) {
 	var nodes sync.WaitGroup
 	for _, n := range f.Nodes {

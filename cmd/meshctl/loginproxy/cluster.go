@@ -3,7 +3,6 @@ package loginproxy
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net"
 	"net/http"
 	"os"
@@ -16,7 +15,6 @@ import (
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/store"
 )
 
 const (
@@ -26,13 +24,10 @@ const (
 	registerRetry = 30 * time.Second
 )
 
-var errOldManager = fault.New(http.StatusBadGateway, "the manager's meshd is too old to check your role: upgrade it, or serve the dashboard with the meshctl of its version")
-
 // Dialer implements meshapi.Dialer.
 func (c Config) Dialer() func(context.Context) (net.Conn, error) { return c.Dial }
 
-// identity returns the path prefix and the headers that make a request the user's. Only the admins in the file need no prefix, and
-// can therefore use an older manager.
+// identity returns the path prefix and the headers that make a request the user's. The admins in the file need no prefix.
 func (u User) identity() (prefix string, headers map[string]string) {
 	switch {
 	case u.own:
@@ -60,12 +55,7 @@ func (a asUser) RoundTrip(r *http.Request) (*http.Response, error) {
 	for name, value := range headers {
 		r.Header.Set(name, value)
 	}
-	res, err := a.api.RoundTrip(r)
-	if err == nil && prefix != "" && res.Header.Get(report.UserHeader) == "" {
-		res.Body.Close()
-		return nil, errOldManager
-	}
-	return res, err
+	return a.api.RoundTrip(r)
 }
 
 // refusal returns why the manager does not accept a user. It returns nil if there is no answer, since each request is checked again.
@@ -74,9 +64,7 @@ func (s *Server) refusal(ctx context.Context, u User) error {
 	defer cancel()
 	r, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://meshd"+report.SelfPath, nil) // the URL is constant
 	res, err := asUser{s.api, u}.RoundTrip(r)
-	if errors.Is(err, errOldManager) {
-		return err
-	} else if err == nil {
+	if err == nil {
 		defer res.Body.Close()
 		if res.StatusCode == http.StatusUnauthorized {
 			return fault.New(http.StatusForbidden, "%v", meshapi.Refusal(res))
@@ -105,12 +93,6 @@ func (s *Server) keepRegistered(ctx context.Context) {
 }
 
 func (s *Server) register(ctx context.Context, all []User) error {
-	var level report.ClusterLevel // a refused POST would fill the audit log
-	if err := meshapi.New(s).Get(ctx, "/mesh/level", nil, &level); err != nil {
-		return err
-	} else if level.Level < int(store.LevelMarks) {
-		return errors.New("not all managers are upgraded")
-	}
 	host, _ := os.Hostname() // these two only tell dashboards apart
 	file, _ := filepath.Abs(s.Users.path)
 	req := report.DashboardUsers{Dashboard: host + ":" + file}

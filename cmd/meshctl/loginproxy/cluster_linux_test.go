@@ -65,7 +65,7 @@ func TestOnlyAdminsDeclareUsers(t *testing.T) {
 	r.Do("GET", "/services", nil, report.UserHeader, `{"Name":"dan","Role":"deployer","Stacks":["shop"]}`).Want(503, "yet to register")
 }
 
-func TestViewersNeedNoUpgradeAndNoLeader(t *testing.T) {
+func TestViewersNeedNoLeader(t *testing.T) {
 	r := apitest.New(t)
 	r.Control.BarrierErr = errors.New("no quorum")
 	_, address := serveTeam(t, r)
@@ -73,9 +73,6 @@ func TestViewersNeedNoUpgradeAndNoLeader(t *testing.T) {
 	defer res.Body.Close()
 	if res.StatusCode != 200 {
 		t.Errorf("the feed has status %d", res.StatusCode)
-	}
-	if _, text := loggedIn(t, address, "dan").call("GET", "/api/mesh/access/self", ""); !strings.Contains(text, "needs cluster level") {
-		t.Errorf("a user of one stack gets %s", text)
 	}
 }
 

@@ -164,15 +164,3 @@ func TestOnlyPreviewsAreDryRuns(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyAdminsReachAnOlderManager(t *testing.T) {
-	a := newAPI(t)
-	s, address := a.serve(t, func(c *Config) { c.Users = team(t) })
-	ann, vic, ada := loggedIn(t, address, "ann"), loggedIn(t, address, "vic"), loggedIn(t, address, "vic")
-	ada.cookie.Value = s.sessions.start(User{Name: "ada", Role: "admin", token: "meshd_1"})
-	a.Handle("GET /swarm/as-user/", http.NotFoundHandler()) // the downgrade
-	ann.want("GET /api/services", "", 200, "GET /services")
-	vic.want("GET /api/services", "", 502, "too old")
-	ada.want("GET /api/services", "", 502, "too old")
-	vic.want("POST /session", `{"user":"vic","password":"`+password+`"}`, 502, "too old")
-}

@@ -63,9 +63,9 @@ func dashboardConfig(ctx context.Context, dockerCLI command.Cli) (Config, error)
 		return Config{}, fmt.Errorf("%s is not a manager of a swarm: connect to one with --host, such as ssh://root@manager", info.Info.Name)
 	}
 	if _, err := meshapi.New(api).Do(ctx, http.MethodGet, PagePath, nil); err != nil {
-		return Config{}, fmt.Errorf("meshd on %s serves no dashboard, it may be an older version: %w", info.Info.Name, err)
+		return Config{}, fmt.Errorf("meshd on %s serves no dashboard: %w", info.Info.Name, err)
 	}
-	self := report.Credential{Role: string(access.Admin)} // older managers have only admins
+	self := report.Credential{Role: string(access.Admin)} // without an answer, the page offers everything, and the manager checks it
 	_ = meshapi.New(api).Get(ctx, report.SelfPath, nil, &self)
 	return Config{
 		Dial: api.Dialer(), APIVersion: api.ClientVersion(),

@@ -39,7 +39,7 @@ func (s *Server) pageURL(r *http.Request) string {
 func (s *Server) startSignOn(w http.ResponseWriter, r *http.Request, issuer string) error {
 	var out report.StartedLogin
 	if err := meshapi.New(s).Post(r.Context(), report.StartLoginPath, report.StartLogin{Issuer: issuer, RedirectURL: s.pageURL(r)}, &out); err != nil {
-		return fault.New(http.StatusBadGateway, "%v", meshapi.Explain(err))
+		return fault.New(http.StatusBadGateway, "%v", err)
 	}
 	s.setCookie(w, r, signOnCookie, url.Values{"state": {out.State}, "iss": {issuer}, "verifier": {out.Login.Verifier}}.Encode())
 	wire.Reply(w, http.StatusOK, map[string]string{"url": out.URL})

@@ -13,7 +13,6 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 )
@@ -49,12 +48,12 @@ func ExtendService(cli command.Cli, logs *cobra.Command) {
 		switch {
 		case err == nil:
 			return nil
-		case o.Until+o.Grep != "", !errdefs.IsNotFound(err) && !errdefs.IsNotImplemented(err):
-			return meshapi.Explain(err)
+		case o.Until+o.Grep != "", !errdefs.IsNotFound(err) && !errdefs.IsNotImplemented(err) && !errdefs.IsPermissionDenied(err):
+			return err
 		case strings.Contains(err.Error(), "do not respond"):
 			fmt.Fprintln(cli.Err(), "Warning:", err)
 		}
-		return dockers(cmd, args) // it also knows single tasks, and managers of earlier versions
+		return dockers(cmd, args) // it also knows single tasks, and needs only Docker's API
 	}
 }
 

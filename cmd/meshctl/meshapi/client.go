@@ -113,7 +113,8 @@ func (c Client) Open(ctx context.Context, method, path string, query url.Values,
 	return nil, Refusal(resp)
 }
 
-// Refusal returns the error in a response, and closes its body.
+// Refusal returns the error in a response, and closes its body. The error is an errdefs.ErrPermissionDenied if the user lacks a right,
+// and an errdefs.ErrNotImplemented if the server does not offer the route.
 func Refusal(resp *http.Response) error {
 	defer resp.Body.Close()
 	text, err := input.ReadAtMost(resp.Body, "the response from meshd", maxResponse)
@@ -121,28 +122,34 @@ func Refusal(resp *http.Response) error {
 		return err
 	}
 	var refusal struct{ Message string }
-	own := json.Unmarshal(text, &refusal) == nil && refusal.Message != ""
-	message := terminal.Printable(refusal.Message)
-	if !own {
-		message = fmt.Sprintf("meshd returned %s: is it an older version, or Docker Engine's own socket?", resp.Status)
+	if json.Unmarshal(text, &refusal) != nil || refusal.Message == "" || refusal.Message == unknownRoute {
+		return foreignRefusal(resp)
 	}
-	switch status := resp.StatusCode; {
-	case own && status == http.StatusServiceUnavailable:
+	message := terminal.Printable(refusal.Message)
+	switch resp.StatusCode {
+	case http.StatusServiceUnavailable:
 		return errdefs.ErrUnavailable.WithMessage(message)
-	case own && status == http.StatusNotFound:
+	case http.StatusNotFound:
 		return errdefs.ErrNotFound.WithMessage(message)
-	case status == http.StatusForbidden, status == http.StatusNotFound, status == http.StatusMethodNotAllowed, status == http.StatusNotImplemented:
-		return errdefs.ErrNotImplemented.WithMessage(message) // at least for this client
+	case http.StatusForbidden:
+		return errdefs.ErrPermissionDenied.WithMessage(message)
+	case http.StatusMethodNotAllowed, http.StatusNotImplemented:
+		return errdefs.ErrNotImplemented.WithMessage(message)
 	}
 	return errors.New(message)
 }
 
-// Explain replaces the error for a route that the daemon does not have.
-func Explain(err error) error {
-	if err != nil && err.Error() == "page not found" {
-		return errors.New("this needs a newer meshd on the managers")
+// unknownRoute is the message of the Docker Engine for a path that it does not serve.
+const unknownRoute = "page not found"
+
+// foreignRefusal returns the error for a response that comes from the Docker Engine or from a proxy, instead of a handler of meshd.
+func foreignRefusal(resp *http.Response) error {
+	switch resp.StatusCode {
+	case http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented:
+		return errdefs.ErrNotImplemented.WithMessage("this server does not offer meshd's API for the command (" + resp.Status +
+			"): is it the Docker Engine's own socket, or a proxy that passes only Docker's API?")
 	}
-	return err
+	return fmt.Errorf("meshd, or a proxy in front of it, returned %s", resp.Status)
 }
 
 // NodesPath is the path below which a manager forwards requests to a node.

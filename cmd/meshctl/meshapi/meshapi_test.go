@@ -2,11 +2,13 @@ package meshapi
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
@@ -36,11 +38,25 @@ func TestNewestTask(t *testing.T) {
 	}
 }
 
-func TestDaemonErrorsAreShown(t *testing.T) {
-	for body, want := range map[string]string{`{"message":"no container x"}`: "no container x", "page not found": "is it an older version"} {
-		s := clitest.Daemon(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, http.StatusNotFound) })
-		if err := New(s).Get(t.Context(), "/mesh/net/trace", nil, nil); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", body, err)
+func TestRefusals(t *testing.T) {
+	const foreign = "Docker Engine's own socket"
+	for _, c := range []struct {
+		status     int
+		body, text string
+		class      error
+	}{
+		{http.StatusNotFound, `{"message":"no container x"}`, "no container x", errdefs.ErrNotFound},
+		{http.StatusForbidden, `{"message":"needs the role admin"}`, "needs the role admin", errdefs.ErrPermissionDenied},
+		{http.StatusNotImplemented, `{"message":"serves no HTTP"}`, "serves no HTTP", errdefs.ErrNotImplemented},
+		{http.StatusNotFound, `{"message":"page not found"}`, foreign, errdefs.ErrNotImplemented},
+		{http.StatusNotFound, "404 page not found", foreign, errdefs.ErrNotImplemented},
+		{http.StatusForbidden, "<html>Forbidden</html>", foreign, errdefs.ErrNotImplemented},
+		{http.StatusBadGateway, "", "502 Bad Gateway", errdefs.ErrUnknown},
+	} {
+		s := clitest.Daemon(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, c.body, c.status) })
+		err := New(s).Get(t.Context(), "/mesh/net/trace", nil, nil)
+		if !errors.Is(errdefs.Resolve(err), c.class) || !strings.Contains(err.Error(), c.text) {
+			t.Errorf("%d %s: got %v, want %q of class %q", c.status, c.body, err, c.text, c.class)
 		}
 	}
 }

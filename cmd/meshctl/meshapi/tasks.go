@@ -85,7 +85,7 @@ func (c Client) AwakeTask(ctx context.Context, api tasks, ref string) (swarm.Tas
 		context.AfterFunc(ctx, func() { hold.Close() })
 	}
 	task, err := RunningTask(ctx, api, ref)
-	if err != nil && wakeErr != nil && !errdefs.IsNotFound(wakeErr) { // older managers lack the route
+	if err != nil && wakeErr != nil && !errdefs.IsNotFound(wakeErr) && !errdefs.IsNotImplemented(wakeErr) {
 		err = wakeErr
 	}
 	return task, err

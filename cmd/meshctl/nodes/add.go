@@ -18,7 +18,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
@@ -85,12 +84,7 @@ func Add(ctx context.Context, dockerCLI command.Cli, hosts []string, o AddOption
 // printProof prints whether the network of a new node works. It retries, because the node may not have its session yet.
 func printProof(ctx context.Context, dockerCLI command.Cli, node string) {
 	err := retry(ctx, time.Minute, func(ctx context.Context) error {
-		err := diagnose.PrintProof(ctx, dockerCLI.Out(), meshapi.New(dockerCLI.Client()), node)
-		if errdefs.IsNotImplemented(err) {
-			fmt.Fprintln(dockerCLI.Out(), "The node's network was not tested: its meshd is of an earlier release. Run: meshctl doctor")
-			return nil
-		}
-		return err
+		return diagnose.PrintProof(ctx, dockerCLI.Out(), meshapi.New(dockerCLI.Client()), node)
 	})
 	if err != nil {
 		fmt.Fprintln(dockerCLI.Err(), "Warning: the node's network was not tested. Run meshctl doctor. The reason:", err)

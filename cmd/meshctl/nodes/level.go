@@ -19,12 +19,7 @@ import (
 func ShowLevel(ctx context.Context, dockerCLI command.Cli) error {
 	var l report.ClusterLevel
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, "/mesh/level", nil, &l); err != nil {
-		// A manager that knows the swarm and not this request is of the first level.
-		s, serr := dockerCLI.Client().SwarmInspect(ctx, client.SwarmInspectOptions{})
-		if serr != nil || !strings.Contains(err.Error(), "not found") {
-			return err
-		}
-		l = report.ClusterLevel{Level: 1, Supported: 1, HeldBy: s.Swarm.Spec.Labels[label.HoldLevel]}
+		return err
 	}
 	terminal.MakePrintable(&l)
 	fmt.Fprintf(dockerCLI.Out(), "Level:      %d\nSupported:  %d\n", l.Level, l.Supported)
@@ -40,8 +35,7 @@ func ShowLevel(ctx context.Context, dockerCLI command.Cli) error {
 // holdAttempts limits how often ChangeHold tries again after another client has changed the swarm.
 const holdAttempts = 5
 
-// ChangeHold replaces the holder of the level by the result of change, and returns that. The empty string is nobody. It uses
-// only Docker's API, so that it works with managers of all versions.
+// ChangeHold replaces the holder of the level by the result of change, and returns that. The empty string is nobody.
 func ChangeHold(ctx context.Context, api client.SwarmAPIClient, change func(holder string) string) (holder string, err error) {
 	for range holdAttempts {
 		var s client.SwarmInspectResult

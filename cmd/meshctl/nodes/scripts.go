@@ -86,8 +86,7 @@ patiently() {
 }
 `
 
-// rejoinScript waits until a node is back in the swarm, which is later than its daemon is ready, and reports its version. The first release
-// has no flag --version.
+// rejoinScript waits until a node is back in the swarm, which is later than its daemon is ready, and reports its version.
 const rejoinScript = `n=0
 until state=$(info '{{.Swarm.LocalNodeState}}{{with .Swarm.Error}}: {{.}}{{end}}' 2>"$dir/log") && [ "$state" = active ]; do
 	n=$((n + 1))

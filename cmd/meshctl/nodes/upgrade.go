@@ -183,8 +183,8 @@ const upgradeTime = time.Minute
 // VersionLine matches the answer to --version.
 var VersionLine = regexp.MustCompile(`(?m)^meshctl version (\S+),`)
 
-// awaitReady waits until the managers see a node as ready with a version, unless that is empty or the node is too old to report one. Any
-// error may pass: the upgrade of a manager breaks connections to it, and may cause an election.
+// awaitReady waits until the managers see a node as ready with a version, unless that is empty.
+// Any error may pass: the upgrade of a manager breaks connections to it, and may cause an election.
 func awaitReady(ctx context.Context, api client.APIClient, n swarm.Node, version string) error {
 	return retry(ctx, upgradeTime, func(ctx context.Context) error {
 		now, err := api.NodeInspect(ctx, n.ID, client.NodeInspectOptions{})
@@ -193,7 +193,7 @@ func awaitReady(ctx context.Context, api client.APIClient, n swarm.Node, version
 			return fmt.Errorf("cannot ask the managers whether it is ready again: %w", err)
 		case !isReadyAgain(now.Node):
 			return errors.New("the managers do not see it as ready again; on that node, see: journalctl -u meshd")
-		case version != "" && runs != "" && runs != version: // policy-rc.d can forbid the restart, and a unit can name another program
+		case version != "" && runs != version: // policy-rc.d can forbid the restart, and a unit can name another program
 			return fmt.Errorf("version %s is installed, but %s still runs; on that node, run: sudo systemctl restart meshd", version, runs)
 		}
 		return nil

@@ -67,7 +67,7 @@ func (s *session) run(interrupt context.Context, service string) error {
 	}
 	stream, err := s.api.Send(ctx, http.MethodPost, path, nil, bytes.NewReader(body))
 	if err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	background.Go(func() { s.receive(ctx, stream) })
 	for first := true; ; first = false {

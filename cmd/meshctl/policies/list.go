@@ -29,7 +29,7 @@ type ruleRow struct {
 func List(ctx context.Context, dockerCLI command.Cli, names []string, format string) error {
 	var p report.Policy
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.PolicyPath, url.Values{"name": names, "if-used": {"1"}}, &p); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	var rows []formatter.SubContext
 	for _, w := range p.Workloads {
@@ -97,9 +97,6 @@ func summary(p report.Policy) (lines []string) {
 
 // obstacles returns the reasons why the policy is not in force.
 func obstacles(p report.Policy) (out []string) {
-	if p.Ignored {
-		out = append(out, "the rules have no effect until all managers have a newer meshd")
-	}
 	for _, name := range p.Held {
 		out = append(out, "the new version of "+name+" has not started, and the earlier rules apply")
 	}
@@ -111,7 +108,7 @@ func obstacles(p report.Policy) (out []string) {
 		case "failing":
 			state = "cannot apply the rules: " + n.Error
 		case "unsupported":
-			state = "needs a newer meshd or kernel"
+			state = "has a kernel that cannot enforce the rules"
 		}
 		out = append(out, "node "+n.Hostname+" "+state)
 	}

@@ -26,16 +26,14 @@ func (w Waiter) awaitRevocations(ctx context.Context, since time.Time, names []s
 	api, deadline := meshapi.NewLasting(w.Daemon), time.Now().Add(w.Timeout)
 	defer api.Close()
 	recent := func(n report.LateNode) bool { return n.Age <= time.Since(since) }
-	awaited := func(n report.LateNode) bool {
-		return n.Reason != report.LateUnconfirmed && (n.Reason != "down" || since.IsZero())
-	}
+	awaited := func(n report.LateNode) bool { return n.Reason != "down" || since.IsZero() }
 	for first, before := true, 0; ; first = false {
 		var late []report.LateNode
 		request, cancel := context.WithDeadline(ctx, deadline.Add(grace))
 		err := api.Get(request, report.RevocationsPath, url.Values{"name": names}, &late)
 		cancel()
-		if first && (errdefs.IsNotFound(err) || errdefs.IsNotImplemented(err)) {
-			return nil // an older daemon, or a proxy that passes only Docker's API
+		if first && (errdefs.IsNotImplemented(err) || errdefs.IsPermissionDenied(err)) {
+			return nil // a proxy may pass only Docker's API
 		}
 		late = slices.DeleteFunc(late, func(n report.LateNode) bool { return len(n.Changes) == 0 && !recent(n) && n.Reason != "down" })
 		if w.Patient && len(late) < before && slices.ContainsFunc(late, func(n report.LateNode) bool { return n.Reason == report.LateUpdating }) {

@@ -45,7 +45,7 @@ type Waiter struct {
 // SetDefault sets the default of a stack or a network, and waits for its members.
 func (w Waiter) SetDefault(ctx context.Context, kind, name, mode string) error {
 	if _, err := meshapi.New(w.Daemon).Do(ctx, http.MethodPost, report.PolicyPath+"/"+kind+"/"+mode, url.Values{"name": {name}}); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	p, err := w.follow(ctx, url.Values{"name": {kind + "/" + name}}, inForce)
 	switch {
@@ -65,7 +65,7 @@ func (w Waiter) SetDefault(ctx context.Context, kind, name, mode string) error {
 // Restrict changes the restricted ranges, and waits for all nodes with containers.
 func (w Waiter) Restrict(ctx context.Context, r report.Restriction) error {
 	if err := meshapi.New(w.Daemon).Post(ctx, report.PolicyPath+"/restrict", r, nil); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	p, err := w.follow(ctx, nil, func(p report.Policy) bool { return len(p.Missing) == 0 })
 	if len(r.Add) > 0 {
@@ -102,7 +102,7 @@ func (w Waiter) AfterDeploy(ctx context.Context, ids []string, labelled bool) er
 	query := url.Values{"name": ids, "if-used": {"1"}}
 	if !labelled {
 		once := Waiter{Daemon: w.Daemon}
-		if p, _ := once.follow(ctx, query, inForce); len(p.Workloads) == 0 && !p.Changed { // also with an older daemon
+		if p, _ := once.follow(ctx, query, inForce); len(p.Workloads) == 0 && !p.Changed { // also after an error
 			return nil
 		}
 	}
@@ -155,7 +155,7 @@ func (w Waiter) follow(ctx context.Context, query url.Values, done func(report.P
 // conclude prints the warnings, and returns an error unless the policy is in force.
 func (w Waiter) conclude(p report.Policy, err error) error {
 	if err != nil {
-		return fmt.Errorf("cannot tell whether network policy is in force: %w", meshapi.Explain(err))
+		return fmt.Errorf("cannot tell whether network policy is in force: %w", err)
 	}
 	printLines(w.Err, "Warning: ", p.Warnings...)
 	for _, m := range p.Workloads {

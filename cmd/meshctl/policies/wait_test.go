@@ -32,7 +32,7 @@ func TestAfterDeploy(t *testing.T) {
 		want      string
 	}{
 		"no policy":    {false, time.Minute, responses{clitest.Answer(report.Policy{})}, ""},
-		"older daemon": {false, time.Minute, responses{fails(404)}, ""},
+		"only Docker":  {false, time.Minute, responses{fails(404)}, ""},
 		"proxy":        {true, time.Minute, responses{fails(403)}, "Warning: cannot tell whether network policy is in force: no\n"},
 		"election":     {true, time.Minute, responses{fails(503), clitest.Answer(report.Policy{})}, "No network policy applies.\n"},
 		"no leader":    {true, 0, responses{fails(503)}, "the change is stored, but cannot tell whether network policy is in force: no"},
@@ -57,8 +57,8 @@ func TestAfterDeploy(t *testing.T) {
 
 func TestWaitNamesWhatIsNotEnforced(t *testing.T) {
 	for want, p := range map[string]report.Policy{
-		"not confirmed: the rules have no effect": {Ignored: true},
-		"some services in audit mode":             {Workloads: []report.WorkloadPolicy{{Mode: report.PolicyAudited}}, Restricted: []string{"192.0.2.0/24"}},
+		"not confirmed: the new version of web": {Held: []string{"web"}},
+		"some services in audit mode":           {Workloads: []report.WorkloadPolicy{{Mode: report.PolicyAudited}}, Restricted: []string{"192.0.2.0/24"}},
 	} {
 		var out strings.Builder
 		mux := http.NewServeMux()
@@ -82,14 +82,13 @@ func TestAfterChange(t *testing.T) {
 		fails    bool
 		want     string
 	}{
-		"older daemon":  {status(404), false, ""},
-		"proxy":         {status(403), false, ""},
-		"server error":  {status(500), true, "cannot tell"},
-		"repeated":      {late(pending, time.Hour, "web"), true, "node a (pending)"},
-		"restart":       {late("down", 0), false, "Warning: node a (down)"},
-		"older manager": {late(report.LateUnconfirmed, 0, "web"), false, "until it is upgraded"},
-		"held":          {late(report.LateHeld, 0, "web"), true, "web has not started"},
-		"stuck update":  {late(report.LateUpdating, 0, "web"), true, "keeps its host port"},
+		"only Docker":  {status(404), false, ""},
+		"proxy":        {status(403), false, ""},
+		"server error": {status(500), true, "cannot tell"},
+		"repeated":     {late(pending, time.Hour, "web"), true, "node a (pending)"},
+		"restart":      {late("down", 0), false, "Warning: node a (down)"},
+		"held":         {late(report.LateHeld, 0, "web"), true, "web has not started"},
+		"stuck update": {late(report.LateUpdating, 0, "web"), true, "keeps its host port"},
 	} {
 		var out strings.Builder
 		err := Waiter{Daemon: clitest.Daemon(t, c.response), Err: &out}.AfterChange(t.Context(), time.Now(), nil)

@@ -12,7 +12,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/cmd/meshctl/logview"
-	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
@@ -65,7 +64,7 @@ func (s Stack) Logs(ctx context.Context, names []string, o LogOptions) error {
 	if err == nil {
 		return nil
 	}
-	return meshapi.Explain(err)
+	return err
 }
 
 // prefixFormat returns the format for the names of the replicas of the nth service.

@@ -15,7 +15,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/label/stopped"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -127,9 +126,6 @@ func (s Stack) awaitStop(ctx context.Context, o swarm.Service, seconds *int) err
 			return fmt.Errorf("service %s may still run on node %s, which is down; it stops when the node returns", o.Spec.Name, n.Node.Description.Hostname)
 		case time.Since(began) > patience:
 			return fmt.Errorf("node %s has not stopped service %s within %v", n.Node.Description.Hostname, o.Spec.Name, patience)
-		case seconds != nil && !(&store.Node{Node: n.Node}).Supports(feature.Compose):
-			fmt.Fprintf(s.CLI.Err(), "Warning: node %s ignores --timeout until its meshd is upgraded\n", n.Node.Description.Hostname)
-			seconds = nil
 		}
 	}
 	return ctx.Err()

@@ -47,7 +47,7 @@ func mountOf(service swarm.Service, volume string) *mount.Mount {
 func (s Stack) ownVolumes(ctx context.Context, file *File, leaving []swarm.Service) (own []report.Volume, kept []string, _ error) {
 	var all []report.Volume
 	if err := meshapi.New(s.CLI.Client()).Get(ctx, "/mesh/volumes", nil, &all); err != nil {
-		return nil, nil, meshapi.Explain(err)
+		return nil, nil, err
 	}
 	services, err := s.CLI.Client().ServiceList(ctx, client.ServiceListOptions{})
 	if err != nil {

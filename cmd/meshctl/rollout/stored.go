@@ -17,7 +17,7 @@ import (
 const storedLimit = 45 * time.Second
 
 // awaitStored waits until the history has the result that the command has seen. It returns an error if the services look well, but the
-// leader has found otherwise. Earlier managers store no result, and a deploy that changes nothing has no entry.
+// leader has found otherwise. A deploy that changes nothing has no entry.
 func (w Waiter) awaitStored(ctx context.Context, watches []*watch) error {
 	var names []string
 	well := true

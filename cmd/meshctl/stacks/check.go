@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/containerd/errdefs"
@@ -13,24 +12,18 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // Check returns an error if the cluster lacks a network, or would accept a part of the stack and ignore it.
 func (s Specs) Check(ctx context.Context, api client.APIClient) error {
-	labels := map[string]string{}
-	for _, service := range s.Services {
-		maps.Copy(labels, service.Labels)
-	}
 	for _, key := range sorted(s.Networks) {
-		maps.Copy(labels, s.Networks[key].Labels)
 		if err := cmp.Or(s.checkExternal(ctx, api, key), s.checkPolicy(ctx, api, key), s.checkHostPorts(ctx, api, key)); err != nil {
 			return err
 		}
 	}
-	return rollout.Require(ctx, api, labels)
+	return nil
 }
 
 func (s Specs) checkExternal(ctx context.Context, api client.APIClient, key string) error {
@@ -101,7 +94,7 @@ func (s Specs) CheckGrants(ctx context.Context, api client.APIClient, check repo
 	}
 	var checked report.StackChecked
 	if meshapi.New(api).Post(ctx, report.StacksPath+s.Name+"/check", check, &checked) != nil || checked.Refusal == "" {
-		return nil //nolint:nilerr // earlier versions lack the route
+		return nil //nolint:nilerr // the deploy reports the error
 	}
 	return errdefs.ErrPermissionDenied.WithMessage(checked.Refusal)
 }

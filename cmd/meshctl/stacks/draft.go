@@ -44,7 +44,7 @@ func Redirect(r *http.Request) error {
 func (d *draft) begin(ctx context.Context, docker client.APIClient, stack report.DraftRequest) (context.Context, error) {
 	var created report.Draft
 	if err := d.api.Post(ctx, report.DraftsPath+"create", stack, &created); err != nil {
-		return nil, meshapi.Explain(err)
+		return nil, err
 	}
 	d.path = report.DraftsPath + created.ID
 	ctx = context.WithValue(ctx, draftKey{}, d)
@@ -72,7 +72,7 @@ func (d *draft) use(action string) (path string) {
 	return path
 }
 
-// Deploy calls send, and then stores all its changes at once. If the cluster is too old for that, or a proxy passes only Docker's API,
+// Deploy calls send, and then stores all its changes at once. If it gets no draft, as behind a proxy that passes only Docker's API,
 // send changes the cluster directly.
 func Deploy(ctx context.Context, docker client.APIClient, stack report.DraftRequest, send func(context.Context) error) (done report.Commit, _ error) {
 	d := &draft{api: meshapi.NewLasting(docker)}

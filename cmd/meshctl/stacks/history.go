@@ -40,7 +40,7 @@ func History(ctx context.Context, dockerCLI command.Cli, stack, format string) e
 	}
 	var all []report.Deploy
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, path, nil, &all); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	var rows []formatter.SubContext
 	for _, d := range all {
@@ -85,7 +85,7 @@ func Rollback(ctx context.Context, dockerCLI command.Cli, stack string, req repo
 	}
 	var result report.Rollback
 	if err := meshapi.New(dockerCLI.Client()).Post(ctx, path, req, &result); err != nil {
-		return nil, unknownOutcome(meshapi.Explain(err))
+		return nil, unknownOutcome(err)
 	}
 	fmt.Fprintf(dockerCLI.Out(), "Rollback of %s to deploy %d:\n", terminal.Printable(stack), result.Number)
 	if req.DryRun {

@@ -2,7 +2,6 @@ package stats
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 
@@ -12,8 +11,6 @@ import (
 	"github.com/meshd/meshd/meshd/observe/usage"
 	"github.com/meshd/meshd/meshd/web/measure"
 )
-
-var errNoRequests = errors.New("this daemon does not measure requests: it is an older version of meshd, or the Docker Engine itself")
 
 type requestRow struct {
 	terminal.NoHeader
@@ -46,9 +43,6 @@ func (p printer) requestRows(ctx context.Context) (rows []formatter.SubContext, 
 	for _, name := range names {
 		var report usage.RequestReport
 		if err := p.api.Get(ctx, usage.RequestsPath, url.Values{"service": {name}}, &report); err != nil {
-			if err.Error() == unknownRoute {
-				return nil, errNoRequests
-			}
 			return nil, err
 		}
 		p.warn(report.Missing)

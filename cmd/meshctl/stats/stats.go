@@ -43,10 +43,7 @@ func Print(ctx context.Context, api meshapi.Client, out, warnings io.Writer, o O
 	if err := p.usage(ctx); err != nil || o.Format != formatter.TableFormatKey {
 		return err
 	}
-	if err := p.requests(ctx); !errors.Is(err, errNoRequests) {
-		return err
-	}
-	return nil
+	return p.requests(ctx)
 }
 
 type printer struct {
@@ -55,9 +52,6 @@ type printer struct {
 	out, warnings io.Writer
 	warned        map[usage.Missing]bool
 }
-
-// unknownRoute is a daemon's error for a path that it does not serve.
-const unknownRoute = "page not found"
 
 func (p printer) warn(missing []usage.Missing) {
 	for _, m := range missing {
@@ -84,9 +78,6 @@ func (p printer) usage(ctx context.Context) error {
 	for _, name := range names {
 		var report usage.Report
 		if err := p.api.Get(ctx, usage.Path, url.Values{"service": {name}, "history": {strconv.FormatBool(p.History)}}, &report); err != nil {
-			if err.Error() == unknownRoute {
-				return errors.New("this daemon does not measure tasks: it is an older version of meshd, or the Docker Engine itself")
-			}
 			return err
 		}
 		for _, s := range report.Services {

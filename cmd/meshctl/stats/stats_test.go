@@ -37,7 +37,7 @@ func TestPrint(t *testing.T) {
 		`"MemUsage":"1MiB"`:                                                           {Services: web, History: true, Format: "json"},
 		"needs the name":                                                              {History: true},
 		"is empty":                                                                    {Services: []string{""}},
-		"older version":                                                               {Services: web},
+		"own socket":                                                                  {Services: web},
 	} {
 		var out strings.Builder
 		if err := Print(t.Context(), api, &out, &out, o); err != nil {
@@ -54,7 +54,7 @@ func TestPrintRequests(t *testing.T) {
 		switch {
 		case strings.HasSuffix(r.URL.Path, usage.Path), r.FormValue("service") == "idle":
 			clitest.Answer(usage.Report{Services: []usage.Service{{Name: "api"}}})(w, r)
-		case r.FormValue("service") == "old":
+		case r.FormValue("service") == "engine":
 			http.Error(w, `{"message":"page not found"}`, http.StatusNotFound)
 		default:
 			clitest.Answer(usage.RequestReport{Requests: []usage.Requests{{
@@ -68,9 +68,8 @@ func TestPrintRequests(t *testing.T) {
 		"^web$":                  {Requests: true, Services: []string{"api", "web"}, Format: "{{.From}}"},
 		`^{.*"P50":"0.41ms".*}$`: {Requests: true, Format: "json"},
 		"^NAME .* -$":            {Services: []string{"idle"}},
-		"^NAME .* - -$":          {Services: []string{"old"}},
 		"^No requests":           {Requests: true, Services: []string{"idle"}},
-		"older version":          {Requests: true, Services: []string{"old"}},
+		"own socket":             {Requests: true, Services: []string{"engine"}},
 		"no history":             {Requests: true, History: true},
 	} {
 		var out strings.Builder

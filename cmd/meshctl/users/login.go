@@ -23,7 +23,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/connect"
-	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 )
@@ -93,7 +92,7 @@ func (l *login) run(ctx context.Context, host string) error {
 	if errors.As(err, new(x509.HostnameError)) {
 		return fmt.Errorf(`%w; an admin adds a name with "meshctl swarm update --api-name"`, err)
 	} else if err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	terminal.MakePrintable(&in)
 	r := rowOf(report.Credential{Stacks: in.Stacks, Expires: in.Expires})

@@ -132,7 +132,7 @@ func load(dockerCLI command.Cli, value *string) (err error) {
 func addTrust(ctx context.Context, dockerCLI command.Cli, req report.AddTrust) error {
 	var out report.AddedTrust
 	if err := meshapi.New(dockerCLI.Client()).Post(ctx, report.TrustsPath, req, &out); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	login := "meshctl access login HOST --ca FILE"
 	if ca, _ := pem.Decode([]byte(out.CA)); ca != nil && len(out.Hosts) > 0 {

@@ -43,7 +43,7 @@ func Add(ctx context.Context, dockerCLI command.Cli, req report.AddCredential, d
 		return out, err
 	})
 	if err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	terminal.MakePrintable(&issued)
 	for _, text := range issued.Warnings {
@@ -60,7 +60,7 @@ func Remove(ctx context.Context, dockerCLI command.Cli, name string) error {
 	began := time.Now()
 	body, err := meshapi.New(dockerCLI.Client()).Do(ctx, http.MethodDelete, report.CredentialsPath, url.Values{"name": {name}})
 	if err = cmp.Or(err, json.Unmarshal(body, &out)); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	if out.Login {
 		fmt.Fprintln(dockerCLI.Err(), "WARNING: this user can log in again while the identity provider or the dashboard allows it.")
@@ -89,7 +89,7 @@ func Remove(ctx context.Context, dockerCLI command.Cli, name string) error {
 func List(ctx context.Context, dockerCLI command.Cli, format string) error {
 	var all []report.Credential
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.CredentialsPath, nil, &all); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	return printRows(dockerCLI, format, all...)
 }
@@ -98,7 +98,7 @@ func List(ctx context.Context, dockerCLI command.Cli, format string) error {
 func ShowSelf(ctx context.Context, dockerCLI command.Cli, format string) error {
 	var self report.Credential
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.SelfPath, nil, &self); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	return printRows(dockerCLI, format, self)
 }
@@ -133,7 +133,7 @@ func printRows(dockerCLI command.Cli, format string, all ...report.Credential) e
 func UpdateAPI(ctx context.Context, dockerCLI command.Cli, req report.UpdateAPI) error {
 	var api report.API
 	if err := meshapi.New(dockerCLI.Client()).Post(ctx, report.APIPath, req, &api); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	text := "The port for users is closed. Their credentials work again if you open it."
 	if len(api.Hosts) > 0 {
@@ -147,7 +147,7 @@ func UpdateAPI(ctx context.Context, dockerCLI command.Cli, req report.UpdateAPI)
 func ShowCA(ctx context.Context, dockerCLI command.Cli) error {
 	var api report.API
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.APIPath, nil, &api); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	if api.CA == "" {
 		return errors.New("the managers have no port for users yet; open one with: meshctl swarm update --api :2376")

@@ -59,7 +59,7 @@ func postArchive(ctx context.Context, dockerCLI command.Cli, name, action string
 	}
 	resp, err := meshapi.New(dockerCLI.Client()).Open(ctx, http.MethodPost, "/mesh/volumes/"+name+"/"+action, query, body)
 	if err != nil {
-		return nil, meshapi.Explain(err)
+		return nil, err
 	}
 	return resp, nil
 }

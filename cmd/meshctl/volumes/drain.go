@@ -36,7 +36,7 @@ func Drain(ctx context.Context, dockerCLI command.Cli, ref string, wait bool, ti
 	left, err := awaitDrain(ctx, dockerCLI, id, timeout)
 	if err != nil {
 		fmt.Fprintln(dockerCLI.Err(), "The drain goes on without this command. To end it, set the node's availability to active.")
-		return meshapi.Explain(err)
+		return err
 	}
 	if err := printRemains(dockerCLI, left.Items); err != nil {
 		return err

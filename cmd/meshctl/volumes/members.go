@@ -28,7 +28,7 @@ func AnnounceScaling(ctx context.Context, dockerCLI command.Cli, service, replic
 	return announce(dockerCLI, "After this change, ", slices.DeleteFunc(all, func(m report.Members) bool { return m.Majority }))
 }
 
-// membersAfter returns nil if the manager is too old to tell, or refuses. The command itself reports a wrong name or number.
+// membersAfter returns nil if the manager does not respond, or refuses. The command itself reports a wrong name or number.
 func membersAfter(ctx context.Context, dockerCLI command.Cli, change url.Values) (all []report.Members) {
 	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
 	defer cancel()

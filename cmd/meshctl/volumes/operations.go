@@ -32,7 +32,7 @@ func Move(ctx context.Context, dockerCLI command.Cli, name string, req report.Mo
 	}
 	var op report.VolumeOp
 	if err := meshapi.New(dockerCLI.Client()).Post(ctx, "/mesh/volumes/"+name+"/move", req, &op); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	if detach {
 		_, err := fmt.Fprintln(dockerCLI.Out(), terminal.Printable(op.ID))
@@ -48,7 +48,7 @@ func Wait(ctx context.Context, dockerCLI command.Cli, ref string) error {
 	}
 	var op report.VolumeOp
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.VolumeOpsPath+"/"+ref, nil, &op); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	return printResult(ctx, dockerCLI, op.ID)
 }
@@ -69,7 +69,7 @@ func Cancel(ctx context.Context, dockerCLI command.Cli, ref string) error {
 	}
 	var op report.VolumeOp
 	if err := meshapi.New(dockerCLI.Client()).Post(ctx, report.VolumeOpsPath+"/"+ref+"/cancel", nil, &op); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	op, err := Follow(ctx, dockerCLI, op.ID)
 	if !op.Failed() {
@@ -92,7 +92,7 @@ type operationRow struct {
 func PrintOperations(ctx context.Context, dockerCLI command.Cli, name, format string) error {
 	var ops []report.VolumeOp
 	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.VolumeOpsPath, url.Values{"volume": {name}}, &ops); err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	var rows []formatter.SubContext
 	for _, op := range ops {

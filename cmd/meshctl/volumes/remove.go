@@ -2,10 +2,8 @@ package volumes
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -23,10 +21,7 @@ func OnNode(dockerCLI command.Cli, node string, fn func(client.APIClient) error)
 		return err
 	}
 	defer engine.Close()
-	if err = fn(engine); errdefs.IsNotFound(err) && strings.HasSuffix(err.Error(), "page not found") {
-		return errors.New("this needs a newer meshd on that node")
-	}
-	return err
+	return fn(engine)
 }
 
 // RemoveOn removes a volume on a node, so that the cluster forgets it. With force, the volume need not exist.

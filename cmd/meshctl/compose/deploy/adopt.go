@@ -103,16 +103,12 @@ func CheckKept(ctx context.Context, cli command.Cli, services []swarm.Service) e
 }
 
 // adoptAll gives the anonymous volumes of the deployed tasks the names that the new version mounts there.
-func (d *projectDeploy) adoptAll(ctx context.Context, p *types.Project) (err error) {
+func (d *projectDeploy) adoptAll(ctx context.Context, p *types.Project) error {
 	for name := range d.written.Services {
-		switch spec, deployed := d.deployed[name]; {
-		case !deployed || d.DryRun:
-		case d.oldManager:
-			err = CheckKept(ctx, d.cli, []swarm.Service{{ID: spec.Name, Spec: spec}})
-		default:
-			err = d.adopt(ctx, p, name)
+		if _, deployed := d.deployed[name]; !deployed || d.DryRun {
+			continue
 		}
-		if err != nil {
+		if err := d.adopt(ctx, p, name); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose"
@@ -35,9 +36,8 @@ type facts struct {
 	inherited, built map[string]string
 	// pinned has the digests of the built images, by name.
 	pinned map[string]string
-	// undescribed lists the services whose images the manager cannot read, and oldManager is set if it can read none.
+	// undescribed lists the services whose images the manager cannot read.
 	undescribed []string
-	oldManager  bool
 	// restricted is set if the user is known to be no admin.
 	restricted bool
 	// paths has what the nodes have said about new absolute paths.
@@ -65,7 +65,7 @@ func (d *projectDeploy) gather(ctx context.Context) error {
 	}
 	specs.Pin(first.Specs, d.pinned)
 	if slices.ContainsFunc(d.written.ServiceNames(), d.claimsName) {
-		d.restricted = unavailable(ask(ctx, d.cli, project.CallSurvey, project.SurveyRequest{Node: "none"}, nil))
+		d.restricted = errdefs.IsPermissionDenied(ask(ctx, d.cli, project.CallSurvey, project.SurveyRequest{Node: "none"}, nil))
 	}
 	return cmp.Or(d.describeImages(ctx, first.Specs), d.surveyPaths(ctx, first.Specs))
 }

@@ -25,7 +25,7 @@ func HandBack(ctx context.Context, stack projects.Stack, discard bool) error {
 	}
 	all, err := survey(ctx, stack.CLI, project.SurveyRequest{Project: stack.Name})
 	for _, s := range all {
-		if s.Error != "" && !discard && s.Error != project.TooOld {
+		if s.Error != "" && !discard {
 			fmt.Fprintln(stack.CLI.Err(), terminal.Printable("Note: if the project has run in place on node "+s.Hostname+", Docker Compose stays locked out there: "+s.Error))
 		}
 		if discard && slices.ContainsFunc(s.Containers, func(c project.Container) bool { return c.Running }) {

@@ -136,10 +136,6 @@ func (d *projectDeploy) resolve(ctx context.Context, name, written string) (stri
 // describe asks the manager about an image, which pulls it if necessary. If that fails, a task with the image may tell.
 func (d *projectDeploy) describe(ctx context.Context, name string, req project.ImageRequest) (image project.Image, err error) {
 	err = ask(ctx, d.cli, project.CallImage, req, &image)
-	if unavailable(err) {
-		d.oldManager = true
-		return image, err
-	}
 	if req.Pull = errdefs.IsNotFound(err) && !d.DryRun && strings.Contains(req.Ref, "@"); req.Pull {
 		fmt.Fprintln(d.cli.Err(), "Pulling", terminal.Printable(strings.Split(req.Ref, "@")[0]))
 		err = ask(ctx, d.cli, project.CallImage, req, &image)
@@ -159,7 +155,7 @@ func (d *projectDeploy) hasImage(ctx context.Context, ref string) bool {
 	}
 	auth, _ := d.login(ref) // the deploy reports the error
 	req := project.ImageRequest{Project: d.written.Name, Ref: ref, Auth: auth}
-	if err := ask(ctx, d.cli, project.CallImage, req, nil); unavailable(err) || !errdefs.IsNotFound(err) {
+	if err := ask(ctx, d.cli, project.CallImage, req, nil); !errdefs.IsNotFound(err) {
 		return true
 	}
 	req.Pull = true
@@ -168,7 +164,7 @@ func (d *projectDeploy) hasImage(ctx context.Context, ref string) bool {
 
 // revealsVolumes reports whether the new tasks show a VOLUME that was unknown before they ran. A second deploy then keeps it.
 func (d *projectDeploy) revealsVolumes(ctx context.Context) bool {
-	return !d.oldManager && slices.ContainsFunc(d.undescribed, func(name string) bool {
+	return slices.ContainsFunc(d.undescribed, func(name string) bool {
 		if d.runningImage(name) == d.Images[name].Ref {
 			return false
 		}

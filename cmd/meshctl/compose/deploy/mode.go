@@ -22,9 +22,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/protocol/project"
-	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // site is what the cluster has of a project, beside its services.
@@ -40,24 +38,17 @@ func ask(ctx context.Context, cli command.Cli, call string, in, out any) error {
 	return meshapi.New(cli.Client()).Post(ctx, project.Path+call, in, out)
 }
 
-// unavailable reports whether the manager is too old for a call, or the user is no admin.
-func unavailable(err error) bool {
-	return errdefs.IsNotImplemented(err) || err != nil && err.Error() == "page not found"
-}
-
-// survey returns what the nodes have, or nothing if the call is unavailable.
+// survey returns what the nodes have, or nothing if the user is no admin.
 func survey(ctx context.Context, cli command.Cli, req project.SurveyRequest) (all []project.Survey, err error) {
-	if err = ask(ctx, cli, project.CallSurvey, req, &all); unavailable(err) {
+	if err = ask(ctx, cli, project.CallSurvey, req, &all); errdefs.IsPermissionDenied(err) {
 		return nil, nil
 	}
 	return all, err
 }
 
-// listVolumes returns the copies of volumes on which tasks may start. Clusters of the first level know none.
+// listVolumes returns the copies of volumes on which tasks may start.
 func listVolumes(ctx context.Context, cli command.Cli) (all []report.Volume, err error) {
-	if err = meshapi.New(cli.Client()).Get(ctx, "/mesh/volumes", nil, &all); unavailable(err) || err != nil && strings.Contains(err.Error(), "needs cluster level") {
-		return nil, nil
-	}
+	err = meshapi.New(cli.Client()).Get(ctx, "/mesh/volumes", nil, &all)
 	return slices.DeleteFunc(all, func(v report.Volume) bool { return v.Released || v.Invalid }), err
 }
 
@@ -116,7 +107,7 @@ func (d *projectDeploy) knownVolumes() map[string][]string {
 func (d *projectDeploy) chooseMode(ctx context.Context, p *types.Project, node, dir string) error {
 	switch asked := d.InPlace || d.TakeOver; {
 	case asked && d.here.NodeID == "":
-		return errors.New("a project runs in place only if an admin starts it on a node with a current meshd, in a directory of that node")
+		return errors.New("a project runs in place only if an admin starts it on a node, in a directory of that node")
 	case asked:
 	case node != "" && (d.here.NodeID != node || dir != "" && !project.SameSource(dir, p.WorkingDir)):
 		return fmt.Errorf("project %s runs in place in %s on node %s: run this command there, as an admin. If you have moved the directory with its data, add --in-place",
@@ -186,9 +177,5 @@ func (d *projectDeploy) printMode() {
 	}
 	if !d.Quiet {
 		fmt.Fprintln(d.cli.Err(), terminal.Printable("Project "+d.written.Name+" "+mode))
-	}
-	if i := slices.IndexFunc(d.nodes, func(n swarm.Node) bool { return !store.Supports(&n.Description, feature.Compose) }); i >= 0 {
-		fmt.Fprintf(d.cli.Err(), "Warning: node %s needs a newer meshd. Until all have one, a task may be killed before it is healthy, and may lose the data in its image's VOLUME\n",
-			terminal.Printable(d.nodes[i].Description.Hostname))
 	}
 }

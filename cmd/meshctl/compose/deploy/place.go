@@ -165,13 +165,9 @@ func (d *projectDeploy) surveyPaths(ctx context.Context, stack stacks.Specs) (er
 	return err
 }
 
-// answers returns what some nodes have said about paths, or nothing if one of them is too old.
+// answers returns what some nodes have said about paths.
 func (d *facts) answers(nodes []string) []project.Survey {
-	all := slices.DeleteFunc(slices.Clone(d.paths), func(s project.Survey) bool { return !slices.Contains(nodes, s.NodeID) })
-	if slices.ContainsFunc(all, func(s project.Survey) bool { return s.Error == project.TooOld }) {
-		return nil
-	}
-	return all
+	return slices.DeleteFunc(slices.Clone(d.paths), func(s project.Survey) bool { return !slices.Contains(nodes, s.NodeID) })
 }
 
 // findPaths adds the fresh paths of a service to data. It reports whether one needs a constraint.

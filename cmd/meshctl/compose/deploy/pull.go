@@ -139,7 +139,7 @@ func (d *projectDeploy) followImages(ctx context.Context) error {
 		}
 		if s.Build != nil && !d.TakeOver { // a take-over keeps the images that run
 			ref, err := compose.Pinned(ctx, api, d.imageName(s))
-			if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsNotImplemented(err) { // Build fails for these managers and names
+			if err != nil && !errdefs.IsPermissionDenied(err) { // Build fails for such a name
 				return err
 			}
 			if d.wasRolledBack(ctx, name, ref) {

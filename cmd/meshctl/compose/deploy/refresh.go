@@ -40,7 +40,7 @@ func (o *Project) CurrentFiles(ctx context.Context, cli command.Cli, services []
 		return nil, err
 	}
 	// The empty request changes nothing, and is refused for operators.
-	if _, err := images.Pin(ctx, cli, report.PinRequest{}); p == nil || errdefs.IsNotImplemented(err) {
+	if _, err := images.Pin(ctx, cli, report.PinRequest{}); p == nil || errdefs.IsPermissionDenied(err) {
 		fmt.Fprintln(cli.Err(), "Warning: mounted files keep their deployed content: sending them needs the role deployer, and -f beside -p")
 		return nil, nil
 	}

@@ -52,11 +52,6 @@ func (o *Project) Run(ctx context.Context, dockerCLI command.Cli, run RunOptions
 		return err
 	}
 	spec, req := r.stack.Services[run.Service], run.Request
-	if r.oldManager && len(run.Volumes) == 0 {
-		fmt.Fprintf(cli.Err(), "Warning: the manager needs a newer meshd to use the project as it is now; only the image differs from the deployed %s\n", run.Service)
-		req.Image = r.Images[run.Service].Ref
-		return oneoff.Run(ctx, dockerCLI, spec.Name, req)
-	}
 	req.Template = &spec.TaskTemplate
 	if err := r.addVolumes(ctx, req.Template, run.Volumes); err != nil {
 		return err

@@ -76,12 +76,7 @@ func (d *facts) complete(stack *translate.Result, name string) error {
 	s.Recreate = old.Name != "" && (forced || replaced || slices.Contains(d.stopped, name) || rebinds(old, s.ServiceSpec))
 	c := s.TaskTemplate.ContainerSpec
 	c.Image = image.Ref
-	if d.oldManager && !label.InProject(old.TaskTemplate.ContainerSpec) { // it would refuse these labels from a deployer
-		maps.DeleteFunc(c.Labels, func(key, _ string) bool {
-			return key == label.Compose || key == label.ContainerName || key == label.Expose
-		})
-		return nil
-	}
+	keepFormerConstraint(old.TaskTemplate.Placement, s.TaskTemplate.Placement)
 	if hasNetAdmin(c) && c.Labels[label.Eth0] == "" && (old.Name == "" || d.deployedContainer(name).Labels[label.Eth0] != "") {
 		c.Labels[label.Eth0] = label.Eth0Ingress // a service that was deployed without it keeps the names of its interfaces
 	}
@@ -94,6 +89,19 @@ func (d *facts) complete(stack *translate.Result, name string) error {
 	text, err := json.Marshal(image)
 	s.Labels[label.ImageFacts] = string(text)
 	return cmp.Or(err, d.place(stack, name))
+}
+
+// formerConstraint is in the stored specs of services with executable files that were deployed up to release 0.7. All nodes meet it.
+const formerConstraint = "engine.labels." + label.Capability + "!=2"
+
+// keepFormerConstraint keeps formerConstraint at its position, because a changed spec can replace the tasks of a service.
+func keepFormerConstraint(old, next *swarm.Placement) {
+	if old == nil || slices.Contains(next.Constraints, formerConstraint) {
+		return
+	}
+	if i := slices.Index(old.Constraints, formerConstraint); i >= 0 {
+		next.Constraints = slices.Insert(next.Constraints, min(i, len(next.Constraints)), formerConstraint)
+	}
 }
 
 // hasNetAdmin reports whether a container may set up its own routes and firewall. Such programs assume that eth0 leads outside.

@@ -118,13 +118,10 @@ func (d *projectDeploy) checkPorts(ctx context.Context, stack translate.Result) 
 	return meshapi.New(d.cli.Client()).CheckRules(ctx, check)
 }
 
-// rehearse makes the checks of the node and of the manager before anything is stopped. Earlier versions make them only in the real run.
+// rehearse makes the checks of the node and of the manager before anything is stopped.
 func (d *projectDeploy) rehearse(ctx context.Context, move project.Move, stack translate.Result) error {
 	err := ask(ctx, d.cli, project.CallCheck, move, nil)
-	switch {
-	case unavailable(err), err != nil && err.Error() == project.TooOld && len(move.Copy) == 0:
-		return nil
-	case err == nil && !d.DryRun:
+	if err == nil && !d.DryRun {
 		_, err = d.send(ctx, stack.Specs, true)
 	}
 	if err != nil {

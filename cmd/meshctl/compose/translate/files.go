@@ -10,7 +10,6 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
 )
 
@@ -18,11 +17,6 @@ import (
 
 // maxFiles limits the files and directories that travel with a service.
 const maxFiles = 500
-
-// runsPrograms excludes nodes of the last level, which cannot execute a config if their /run has the option noexec.
-var runsPrograms = "engine.labels." + label.Capability + "!=2"
-
-var program = regexp.MustCompile(`^(#!|\x7fELF)`)
 
 const tooMuch = "copy it into the image, or use a named volume and fill it with `meshctl volume import`"
 
@@ -121,7 +115,6 @@ func (s *service) sendFile(c parcel, shown string, info fs.FileInfo) error {
 	ref := types.FileReferenceConfig{Source: s.p.nameFor(shown), Target: c.target}
 	info = enclosed{info, c.closed}
 	s.setAccess(&ref, info, runtime.GOOS)
-	s.programs = s.programs || *ref.Mode&0o111 != 0 && program.Match(data)
 	switch secret := c.secret || info.Mode()&0o004 == 0 || secretName.MatchString(shown) || secretText.Match(data); {
 	case len(data) == 0: // a config cannot be empty, but the result of its template can
 		ref.Source = s.p.nameFor("/empty")

@@ -78,8 +78,6 @@ type service struct {
 	created []string
 	// files and bytes count what travels with the service.
 	files, bytes int
-	// programs is set if one of these files can be executed.
-	programs bool
 }
 
 // rewrite replaces the keys that a stack lacks, and returns the services by name.
@@ -100,9 +98,6 @@ func (p *project) rewrite() (map[string]*service, error) {
 		s.fileObjects()
 		s.stayInPlace()
 		s.mounts()
-		if s.programs { // after the mounts, which look for the project's own constraints
-			s.deploy().Placement.Constraints = append(s.deploy().Placement.Constraints, runsPrograms)
-		}
 		s.addresses()
 		s.privileges()
 		s.process()
