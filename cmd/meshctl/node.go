@@ -76,6 +76,9 @@ func nodeUpgrade(dockerCLI command.Cli) *cobra.Command {
 			"upgraded; those that are down make it fail before it begins. A changed /etc/default/meshd is kept.\n\n" +
 			"Before it changes anything, it logs in to each node. It tries the [USER@]HOST in the node's label mesh.ssh, the node's\n" +
 			"address and its host name. With an ssh:// context, it also tries the address through that manager.\n\n" + sshHelp + "\n\n" +
+			"It then checks the cluster against the release of this meshctl. It refuses if a node runs a meshd from before the previous\n" +
+			"release, if the level is below that release's, or if MESHD_FLAGS has a flag that no longer exists. It also stops if a\n" +
+			"changed default affects the cluster, unless you add --force. Each finding says what to do.\n\n" +
 			"The level of the swarm is held until all nodes are upgraded, so that they can go back. See \"meshctl swarm level --help\".",
 		RunE: func(cmd *cobra.Command, refs []string) error {
 			return nodes.Upgrade(cmd.Context(), dockerCLI, refs, o)
@@ -83,8 +86,8 @@ func nodeUpgrade(dockerCLI command.Cli) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Package, "package", "", "`File` or URL of the .deb or .rpm of the version to install")
 	cmd.Flags().StringVar(&o.User, "user", "", "`User` on the nodes: root, or one who may use sudo without a password (default: that of the label, the context or your ssh configuration, then root)")
-	cmd.Flags().BoolVar(&o.Check, "check", false, "Only name the services that an upgrade to the version of this meshctl can take down; exit with 3 if there are any")
-	cmd.Flags().BoolVar(&o.Force, "force", false, "Upgrade even if that can take services down")
+	cmd.Flags().BoolVar(&o.Check, "check", false, "Only check the cluster; exit with 3 if it is not ready, or a changed default affects it")
+	cmd.Flags().BoolVar(&o.Force, "force", false, "Upgrade even if a changed default affects the cluster")
 	cmd.MarkFlagsOneRequired("package", "check")
 	cmd.MarkFlagsMutuallyExclusive("check", "force")
 	return cmd

@@ -36,10 +36,18 @@ overrides:
   deb:
     # Not recommended, because apt would install a second engine beside one that no package brought.
     suggests: [docker.io | docker-ce | moby-engine]
-    scripts: {postinstall: cmd/packaging/deb/postinst, preremove: cmd/packaging/deb/prerm, postremove: cmd/packaging/deb/postrm}
+    scripts:
+      preinstall: cmd/packaging/preinstall
+      postinstall: cmd/packaging/deb/postinst
+      preremove: cmd/packaging/deb/prerm
+      postremove: cmd/packaging/deb/postrm
   rpm:
     suggests: [docker-ce, moby-engine]
-    scripts: {postinstall: cmd/packaging/rpm/post, preremove: cmd/packaging/rpm/preun, postremove: cmd/packaging/rpm/postun}
+    scripts:
+      preinstall: cmd/packaging/preinstall
+      postinstall: cmd/packaging/rpm/post
+      preremove: cmd/packaging/rpm/preun
+      postremove: cmd/packaging/rpm/postun
 
 rpm:
   buildhost: localhost # the same bytes on every machine

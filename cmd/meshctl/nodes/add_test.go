@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/connect"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // machines is a directory with stubs for ssh and the programs of all machines.
@@ -93,7 +94,13 @@ type fakeCLI struct {
 }
 
 func newCLI(t *testing.T, host string, nodes ...swarm.Node) fakeCLI {
-	return fakeCLI{clitest.NewCLI(t, command.WithCombinedStreams(io.Discard)), host, &fakeSwarm{nodes: nodes}}
+	f := &fakeSwarm{nodes: nodes, level: report.ClusterLevel{Level: int(store.Floor)}}
+	mux := http.NewServeMux()
+	mux.Handle(levelPath, clitest.Answer(&f.level))
+	mux.Handle(report.ProblemsPath, clitest.Answer(&f.problems))
+	mux.Handle(report.NetPath+"checks", clitest.Answer(&f.dataPlanes))
+	f.dial = clitest.Daemon(t, mux.ServeHTTP).Dialer()
+	return fakeCLI{clitest.NewCLI(t, command.WithCombinedStreams(io.Discard)), host, f}
 }
 
 func (c fakeCLI) Client() client.APIClient { return c.api }
@@ -128,7 +135,7 @@ func (f *fakeSwarm) NodeUpdate(_ context.Context, id string, o client.NodeUpdate
 
 func nodeAt(name, addr string) swarm.Node {
 	n := clitest.NodeWithVersion(name, "1.0")
-	n.Status.Addr = addr
+	n.Status.Addr, n.Description = addr, store.WithVersion(n.Description, "1.0")
 	return n
 }
 

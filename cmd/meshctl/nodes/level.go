@@ -15,10 +15,12 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
+const levelPath = "/mesh/level"
+
 // ShowLevel prints the level of the swarm.
 func ShowLevel(ctx context.Context, dockerCLI command.Cli) error {
 	var l report.ClusterLevel
-	if err := meshapi.New(dockerCLI.Client()).Get(ctx, "/mesh/level", nil, &l); err != nil {
+	if err := meshapi.New(dockerCLI.Client()).Get(ctx, levelPath, nil, &l); err != nil {
 		return err
 	}
 	terminal.MakePrintable(&l)

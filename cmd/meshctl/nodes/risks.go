@@ -1,177 +1,163 @@
 package nodes
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
 	"github.com/docker/cli/cli"
-	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/web/route"
-	"github.com/meshd/meshd/meshd/web/traefik"
-	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/label/publish"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/policy"
 )
 
-// risks lists the changes that can take a service down, by the first level that has them. Each function returns causes with remedies.
-var risks = map[store.Level][]func(survey, swarm.Service) []string{
-	store.LevelKinds:   {survey.restrictedRoutes, survey.closedRouters, survey.secondWriter},
-	store.LevelMarks:   {survey.namesOfNodes, survey.anycastAddresses, survey.ignoredLabels},
-	store.LevelDevices: {survey.ignoredPrimary},
-}
+// A check returns what an upgrade from the previous release would affect. Each finding names its remedy.
+type check func(survey) []string
 
-// survey is what is known of the cluster and of one node before its upgrade.
+var (
+	// blockers find what would keep the new daemon from starting. --force does not override them.
+	blockers = []check{removedFlags}
+	// risks has one check for each default that this release changes, if the change can harm a running service.
+	risks = []check{unpinnedVolumes, unlimitedLogs, ignoredUserChains}
+)
+
+// survey describes a cluster before its upgrade.
 type survey struct {
-	translated map[string]traefik.Result
-	addrs      []string          // of all nodes
-	facts      map[string]string // of surveyScript
+	// labels are those of the swarm.
+	labels   map[string]string
+	services []swarm.Service
+	problems report.Problems
+	// nodes are the nodes to upgrade that run the previous release.
+	nodes []surveyedNode
 }
 
-// surveyScript reports a node's addresses, those without an interface, its --publish-on, and the addresses of the names in its input.
-const surveyScript = `routes() { { ip -4 route show table local; ip -6 route show table local; } | grep ^local; }
-fact addrs "$(routes | cut -d' ' -f2 | xargs)"
-fact anycast "$(routes | awk '/ dev lo / || !/proto kernel/ { print $2 }' | xargs)"
-fact publish-on "$(root cat "/proc/$(systemctl show -p MainPID --value meshd)/cmdline" </dev/null | tr '\0=' '\n\n' | sed -n '/^--*publish-on$/{n;p;}')"
-for name in $(cat); do fact "$name" "$(getent ahosts -- "$name" | cut -d' ' -f1 | xargs)"; done
-`
+// surveyedNode describes a node before its upgrade.
+type surveyedNode struct {
+	name string
+	// flags has the names of the flags in MESHD_FLAGS, without dashes.
+	flags     []string
+	dataPlane report.Check
+}
 
-const riskAdvice = "\n" + `Change them first, or accept that with "meshctl node upgrade --force"`
+// checkFailed is the exit status of a check that has found something.
+const checkFailed = 3
 
-// checkRisks returns an error that names the services which an upgrade of nodes can take down.
-func checkRisks(ctx context.Context, api client.APIClient, nodes []swarm.Node, logins map[string]login) error {
-	services, err := api.ServiceList(ctx, client.ServiceListOptions{})
-	if err != nil || len(services.Items) == 0 {
+const (
+	refusalHeading = "the cluster is not ready for this upgrade:"
+	riskHeading    = "the upgrade changes defaults that this cluster relies on:"
+	riskAdvice     = "\n" + `Change that first, or accept it with "meshctl node upgrade --force"`
+)
+
+// listFindings returns a heading with one finding on each following line.
+func listFindings(heading string, found []string) string {
+	for _, text := range found {
+		heading += "\n  " + terminal.Printable(text)
+	}
+	return heading
+}
+
+func refusal(found ...string) error {
+	return cli.StatusError{StatusCode: checkFailed, Status: listFindings(refusalHeading, found)}
+}
+
+// checkSkew returns an error unless all nodes, and the level, are at least those of the previous release.
+func checkSkew(ctx context.Context, api client.APIClient) error {
+	all, err := api.NodeList(ctx, client.NodeListOptions{})
+	if err != nil {
 		return err
 	}
-	cluster, err := api.SwarmInspect(ctx, client.SwarmInspectOptions{})
-	all, listErr := api.NodeList(ctx, client.NodeListOptions{})
-	if err := cmp.Or(err, listErr); err != nil {
-		return err
-	}
-	var sources []traefik.Service
-	var names, found []string
-	for _, s := range services.Items {
-		sources, names = append(sources, traefik.Service{Name: s.Spec.Name, Labels: s.Spec.Labels}), append(names, namesWithoutPort(s)...)
-	}
-	mode := cmp.Or(label.Value(cluster.Swarm.Spec.Labels, label.Traefik), traefik.Off)
-	v := survey{translated: traefik.Translate(sources, traefik.Config{Mode: mode, OldNodes: true})}
+	var old []string
 	for _, n := range all.Items {
-		v.addrs = append(v.addrs, n.Status.Addr)
+		if node := (&store.Node{Node: n}); node.TooOld() {
+			old = append(old, node.Hostname())
+		}
+	}
+	if len(old) > 0 {
+		slices.Sort(old)
+		return refusal(
+			"a rolling upgrade needs release "+previousRelease+" on every node, but meshd is older on "+strings.Join(old, ", "),
+			"upgrade to "+previousRelease+" first, one release at a time; or stop meshd on all nodes, install this release and reboot them",
+			`nodes that are down count too; remove those that will not return with "meshctl node rm"`)
+	}
+	var level report.ClusterLevel
+	if err := meshapi.New(api).Get(ctx, levelPath, nil, &level); err != nil {
+		return err
+	}
+	if level.Level >= int(store.Floor) {
+		return nil
+	}
+	step := level.Obstacle
+	if step == "" {
+		step = "wait until it has risen"
+	}
+	return refusal(fmt.Sprintf("its level is %d, and a rolling upgrade needs level %d: %s", level.Level, store.Floor, step))
+}
+
+// checkRisks runs the blockers and the risks for an upgrade of nodes. With force, it returns the risks as a warning instead of an error.
+func checkRisks(ctx context.Context, api client.APIClient, nodes []swarm.Node, logins map[string]login, force bool) (string, error) {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n swarm.Node) bool { return (&store.Node{Node: n}).Capability() >= store.Capability })
+	if len(nodes) == 0 {
+		return "", nil
+	}
+	s, err := takeSurvey(ctx, api, nodes, logins)
+	if err != nil && force {
+		return err.Error(), nil
+	} else if err != nil {
+		return "", err
+	}
+	blocking, risky := s.run(blockers), s.run(risks)
+	switch {
+	case len(blocking) > 0 && len(risky) > 0:
+		return "", errors.Join(refusal(blocking...), errors.New(listFindings(riskHeading, risky)))
+	case len(blocking) > 0:
+		return "", refusal(blocking...)
+	case len(risky) == 0:
+		return "", nil
+	case force:
+		return listFindings(riskHeading, risky), nil
+	}
+	return "", cli.StatusError{StatusCode: checkFailed, Status: listFindings(riskHeading, risky) + riskAdvice}
+}
+
+func (s survey) run(checks []check) (found []string) {
+	for _, c := range checks {
+		found = append(found, c(s)...)
+	}
+	return found
+}
+
+func takeSurvey(ctx context.Context, api client.APIClient, nodes []swarm.Node, logins map[string]login) (survey, error) {
+	cluster, err := api.SwarmInspect(ctx, client.SwarmInspectOptions{})
+	if err != nil {
+		return survey{}, err
+	}
+	services, err := api.ServiceList(ctx, client.ServiceListOptions{})
+	if err != nil {
+		return survey{}, err
+	}
+	s := survey{labels: cluster.Swarm.Spec.Labels, services: services.Items}
+	if err := meshapi.New(api).Get(ctx, report.ProblemsPath, nil, &s.problems); err != nil {
+		return s, fmt.Errorf("list the problems: %w", err)
+	}
+	var dataPlanes report.Checks
+	if err := meshapi.New(api).Get(ctx, report.NetPath+"checks", nil, &dataPlanes); err != nil {
+		return s, fmt.Errorf("check the firewalls of the nodes: %w", err)
 	}
 	for _, n := range nodes {
-		for level := (&store.Node{Node: n}).Capability() + 1; level <= store.Capability; level++ {
-			if v.facts, err = logins[n.ID].run(ctx, surveyScript, strings.NewReader(strings.Join(names, " ")), io.Discard, io.Discard); err != nil {
-				return fmt.Errorf("check node %s: %w", n.Description.Hostname, err)
-			}
-			for _, risk := range risks[level] {
-				for _, s := range services.Items {
-					for _, cause := range risk(v, s) {
-						found = append(found, terminal.Printable("  "+s.Spec.Name+": "+cause))
-					}
-				}
-			}
+		node := surveyedNode{name: n.Description.Hostname}
+		if node.flags, err = configuredFlags(ctx, logins[n.ID]); err != nil {
+			return s, fmt.Errorf("check node %s: %w", node.name, err)
 		}
-	}
-	if slices.Sort(found); len(found) == 0 {
-		return nil
-	}
-	return cli.StatusError{StatusCode: 3, Status: "the upgrade can take these services down:\n" + strings.Join(slices.Compact(found), "\n") + riskAdvice}
-}
-
-func (survey) restrictedRoutes(s swarm.Service) []string {
-	if _, own := s.Spec.Labels[label.HTTPPublish]; own || s.Spec.Labels[label.Publish] == "" || !label.AsksHTTP(s.Spec.Labels) {
-		return nil
-	}
-	return []string{"mesh.publish will restrict its host names too; replace it with a label for each port, such as mesh.publish.8080"}
-}
-
-func (v survey) closedRouters(s swarm.Service) []string {
-	return slices.DeleteFunc(slices.Clone(v.translated[s.Spec.Name].Problems), func(p string) bool {
-		return !label.AsksHTTP(s.Spec.Labels) || !strings.Contains(p, "closed")
-	})
-}
-
-func (survey) secondWriter(s swarm.Service) []string {
-	onNFS := func(m mount.Mount) bool {
-		return !m.ReadOnly && m.VolumeOptions != nil && m.VolumeOptions.DriverConfig != nil && strings.HasPrefix(m.VolumeOptions.DriverConfig.Options["type"], "nfs")
-	}
-	update, container, mode := s.Spec.UpdateConfig, s.Spec.TaskTemplate.ContainerSpec, s.Spec.Mode.Replicated
-	several := mode != nil && mode.Replicas != nil && *mode.Replicas > 1
-	if several || update == nil || update.Order != swarm.UpdateOrderStartFirst || container == nil || !slices.ContainsFunc(container.Mounts, onNFS) {
-		return nil
-	}
-	return []string{"its updates will run two tasks on the volume on NFS; if it is a database, give it the order stop-first"}
-}
-
-func (survey) ignoredLabels(s swarm.Service) (causes []string) {
-	for key, effect := range map[string]string{
-		label.Idle:     "stop it while it is not used",
-		label.Scale:    "change its number of replicas",
-		label.Protocol: "send the calls to it through the HTTP proxy",
-	} {
-		if s.Spec.Labels[key] != "" {
-			causes = append(causes, "the label "+key+" was ignored, and will "+effect+"; remove it until all nodes are upgraded")
+		if i := slices.IndexFunc(dataPlanes.Reports, func(r report.Check) bool { return r.Node == n.ID }); i >= 0 {
+			node.dataPlane = dataPlanes.Reports[i]
 		}
+		s.nodes = append(s.nodes, node)
 	}
-	return causes
-}
-
-func (survey) ignoredPrimary(s swarm.Service) []string {
-	if s.Spec.Labels[label.Primary] == "" {
-		return nil
-	}
-	return []string{"the label " + label.Primary + " was ignored, and will lead clients only to the task that passes it as a check"}
-}
-
-// namesWithoutPort returns the DNS names for which no rule of a service has a port. An arbitrary name stands for a wildcard.
-func namesWithoutPort(s swarm.Service) (names []string) {
-	rules, _ := policy.ParseTo(s.Spec.Labels[label.AllowTo]) // invalid ones allow nothing
-	for _, r := range rules {
-		if r.Peer.Kind == policy.Name && !slices.ContainsFunc(rules, func(o policy.Rule) bool { return o.Peer == r.Peer && o.Ports.First != 0 }) && r.Ports.Protocol == 0 {
-			names = append(names, strings.Replace(r.Peer.Name, "*", "any", 1))
-		}
-	}
-	return names
-}
-
-func (v survey) namesOfNodes(s swarm.Service) (causes []string) {
-	own := append(strings.Fields(v.facts["addrs"]), v.addrs...)
-	for _, name := range namesWithoutPort(s) {
-		if slices.ContainsFunc(strings.Fields(v.facts[name]), func(a string) bool { return slices.Contains(own, a) }) {
-			causes = append(causes, name+" leads to a node, where mesh.allow.to will open only the ports for visitors; add the ports that the service calls to the rule")
-		}
-	}
-	return causes
-}
-
-func (v survey) anycastAddresses(s swarm.Service) (causes []string) {
-	var lists []string
-	for _, p := range s.Endpoint.Ports {
-		list, _ := publish.List(s.Spec.Labels, p.PublishedPort)
-		lists = append(lists, cmp.Or(list, v.facts["publish-on"]))
-	}
-	routes, _ := route.Parse(s.Spec.Labels) // invalid ones are not served
-	for _, r := range routes {
-		if _, own := s.Spec.Labels[label.HTTPPublish]; !own {
-			r.Publish = cmp.Or(r.Publish, s.Spec.Labels[label.Publish])
-		}
-		lists = append(lists, r.Publish)
-	}
-	for _, list := range lists {
-		for addr := range strings.FieldsSeq(v.facts["anycast"]) {
-			if publish.Omits(list, addr) {
-				causes = append(causes, fmt.Sprintf("it will not be published on %s any more; if clients call that address, add it to %q in its label or in meshd --publish-on", addr, list))
-			}
-		}
-	}
-	return causes
+	return s, nil
 }

@@ -2,16 +2,18 @@ package nodes
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
-	"github.com/moby/moby/api/types/mount"
+	"github.com/docker/cli/cli"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/connect"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -19,59 +21,44 @@ func (f *fakeSwarm) ServiceList(context.Context, client.ServiceListOptions) (cli
 	return client.ServiceListResult{Items: f.services}, nil
 }
 
-func TestUpgradeStopsForServicesAtRisk(t *testing.T) {
-	const router = "traefik.http.routers.a.rule=Host(`a.example`) mesh.http.traefik-1.host=a.example"
-	for _, c := range []struct{ level, labels, flags, want string }{
-		{"1", "mesh.publish=wg0 mesh.http.host=a.example", "", "mesh.publish.8080"},
-		{"1", "mesh.publish.8080=wg0 mesh.http.host=a.example", "", ""},
-		{"2", "mesh.publish=wg0 mesh.http.host=a.example", "", ""},
-		{"1", router, "", "traefik.enable=true is missing"},
-		{"1", router + " traefik.enable=true", "", ""},
-		{"2", "mesh.allow.to=node.example", "", "node.example leads to a node"},
-		{"2", "mesh.allow.to=*.floating.example", "", "floating.example leads to a node"},
-		{"2", "mesh.allow.to=node.example,node.example:22,other.example,unknown.example", "", ""},
-		{"3", "mesh.allow.to=node.example", "", ""},
-		{"2", "mesh.publish=10.0.0.0/8", "", "published on 192.0.2.53"},
-		{"2", "mesh.publish=192.0.2.53", "", "published on 192.0.2.64/28"},
-		{"2", "mesh.http.host=a.example mesh.http.publish=10.0.0.1", "", "published on 192.0.2.53"},
-		{"2", "", "--publish-on 10.0.0.1", "published on 192.0.2.53"},
-		{"2", "", "--publish-on=10.0.0.1", "published on 192.0.2.53"},
-		{"2", "mesh.publish=192.0.2.53,192.0.2.65", "--publish-on 10.0.0.1", ""},
-		{"2", "mesh.idle=15m", "", "mesh.idle was ignored"},
-		{"2", "mesh.scale=1..3", "", "mesh.scale was ignored"},
-		{"2", "mesh.protocol=80/http", "", "mesh.protocol was ignored"},
-		{"3", "mesh.idle=15m", "", ""},
-		{"2", "mesh.publish=127.0.0.1", "", ""},
+// nodeOfRelease returns a node that reports a version and a capability.
+func nodeOfRelease(name, version, capability string) swarm.Node {
+	n := nodeAt(name, "192.0.2.1")
+	n.Description.Engine.Labels = map[string]string{label.Version: version, label.Capability: capability}
+	return n
+}
+
+// wantFinding fails the test unless err has the exit status of a failed check, and all parts.
+func wantFinding(t *testing.T, err error, parts ...string) {
+	t.Helper()
+	wantError(t, err, parts...)
+	if status := (cli.StatusError{}); !errors.As(err, &status) || status.StatusCode != 3 {
+		t.Errorf("got %v, want the exit status 3", err)
+	}
+}
+
+func TestUpgradeRefusesTooMuchSkew(t *testing.T) {
+	for _, c := range []struct {
+		version, capability string
+		level               report.ClusterLevel
+		want                string
+	}{
+		{"", "", report.ClusterLevel{Level: 1}, "older on away"},
+		{"0.1.0~dev", "3", report.ClusterLevel{Level: 3}, "older on away"},
+		{"0.0.0~20261201000000.8e442f27", "4", report.ClusterLevel{Level: 4}, "older on away"},
+		{"0.7.0~~20270101000000.6ced62d0", "4", report.ClusterLevel{Level: 3, Obstacle: "release it"}, "needs level 4: release it"},
+		{"0.7.0~dev", "4", report.ClusterLevel{Level: 3}, "wait until it has risen"},
 	} {
-		t.Run(c.level+c.labels+c.flags, func(t *testing.T) {
-			m := newMachines(t, "")
-			m.stub("ip", `printf 'local %s\n' '127.0.0.1 dev lo proto kernel' '192.0.2.9 dev eth0 proto kernel' '192.0.2.53 dev lo proto kernel' '192.0.2.64/28 dev eth0'`)
-			m.stub("getent", `case $3 in node.*) echo 192.0.2.1 RAW ;; *.floating.*) echo 192.0.2.9 RAW ;; other.*) echo 198.51.100.1 RAW ;; *) exit 2 ;; esac`)
-			m.stub("systemctl", `echo "..$STUBS"`)
-			m.stub("dpkg", `echo "$MESHD_UPGRADE" >>"$STUBS/log"`)
-			m.write("cmdline", strings.ReplaceAll("meshd "+c.flags+" ", " ", "\x00"))
-			s := swarm.Service{Endpoint: swarm.Endpoint{Ports: []swarm.PortConfig{{PublishedPort: 8080}}}}
-			s.Spec.Name, s.Spec.Labels = "shop", map[string]string{}
-			for l := range strings.FieldsSeq(c.labels) {
-				key, value, _ := strings.Cut(l, "=")
-				s.Spec.Labels[key] = value
-			}
-			cli := newCLI(t, connect.DefaultHost, nodeAt("local", "192.0.2.1"))
-			cli.api.services, cli.api.spec.Labels = []swarm.Service{s}, map[string]string{label.Traefik: "on"}
-			cli.api.nodes[0].Description.Engine.Labels[label.Capability] = c.level
-			o := UpgradeOptions{Package: m.write("new.deb", "2"), Check: c.want == ""}
-			err := Upgrade(t.Context(), cli, nil, o)
-			m.want("log", "")
-			if c.want != "" {
-				wantError(t, err, "shop: ", c.want, "--force")
-				o.Force = true
-				err = Upgrade(t.Context(), cli, nil, o)
-				m.want("log", "force\n")
-			}
-			if err != nil {
-				t.Error(err)
-			}
-		})
+		m := newMachines(t, "")
+		away := nodeOfRelease("away", c.version, c.capability)
+		away.Status.State = swarm.NodeStateDown
+		manager := newCLI(t, connect.DefaultHost, nodeAt("local", "192.0.2.1"), away)
+		manager.api.level = c.level
+		for _, o := range []UpgradeOptions{{Check: true}, {Package: m.write("new.deb", "2"), Force: true}} {
+			wantFinding(t, Upgrade(t.Context(), manager, nil, o), c.want)
+			wantFinding(t, Upgrade(t.Context(), manager, []string{"local"}, o), c.want)
+		}
+		m.want("log", "")
 	}
 }
 
@@ -100,15 +87,39 @@ func TestPackageStopsForServicesAtRisk(t *testing.T) {
 	}
 }
 
-func TestSecondWriterOnNFS(t *testing.T) {
-	var s swarm.Service
-	s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{
-		VolumeOptions: &mount.VolumeOptions{DriverConfig: &mount.Driver{Options: map[string]string{"type": "nfs4"}}},
-	}}}
-	for order, want := range map[swarm.UpdateOrder]int{swarm.UpdateOrderStartFirst: 1, swarm.UpdateOrderStopFirst: 0} {
-		s.Spec.UpdateConfig = &swarm.UpdateConfig{Order: order}
-		if got := (survey{}).secondWriter(s); len(got) != want {
-			t.Errorf("%s: got %q, want %d risks", order, got, want)
+// preinstall runs the script of the packages with the files and programs of m.
+func (m machines) preinstall(arg string) (string, error) {
+	script, err := os.ReadFile("../../packaging/preinstall")
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	paths := strings.NewReplacer("/run/systemd/system", m.dir, "/etc/default/meshd", m.dir+"/default")
+	out, err := exec.Command("sh", m.write("preinstall", paths.Replace(string(script))), arg).CombinedOutput()
+	return string(out), err
+}
+
+func TestPackageRefusesWhileAnOldDaemonRuns(t *testing.T) {
+	const running = `echo "..$STUBS"` // a process ID that leads from /proc to the stubs
+	for _, c := range []struct {
+		arg, systemctl, program string
+		refuses                 bool
+	}{
+		{"install", running, "echo 'flag provided but not defined: -version' >&2; exit 2", true},
+		{"upgrade", running, "echo 'meshd version 0.1.0~dev, commit unknown'", true},
+		{"2", running, "echo 'meshd version 0.0.0~20261201000000.8e442f27, commit 8e442f27'", true},
+		{"abort-upgrade", running, "echo 'meshd version 0.1.0~dev, commit unknown'", false},
+		{"upgrade", "echo 0", "echo 'meshd version 0.1.0~dev, commit unknown'", false},
+		{"upgrade", "exit 1", "echo 'meshd version 0.1.0~dev, commit unknown'", false},
+		{"upgrade", running, "echo 'meshd version 0.7.0~~20270101000000.6ced62d0, commit 6ced62d0'", false},
+		{"upgrade", running, "echo 'meshd version 0.10.0, commit x'", false},
+		{"upgrade", running, "echo 'another program'; exit 1", false},
+	} {
+		m := newMachines(t, "")
+		m.stub("systemctl", c.systemctl)
+		m.stub("exe", c.program)
+		out, err := m.preinstall(c.arg)
+		if (err != nil) != c.refuses || strings.Contains(out, "systemctl stop meshd.socket meshd") != c.refuses {
+			t.Errorf("%+v: got %v: %s", c, err, out)
 		}
 	}
 }

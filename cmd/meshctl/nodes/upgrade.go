@@ -39,6 +39,9 @@ func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, o Upgrad
 	if err != nil {
 		return err
 	}
+	if err := checkSkew(ctx, api); err != nil {
+		return err
+	}
 	nodes, err := nodesToUpgrade(ctx, api, refs)
 	if err != nil {
 		return err
@@ -54,12 +57,14 @@ func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, o Upgrad
 				"Name the user with --user, or say how ssh reaches the node: meshctl node update --label-add %s=USER@HOST %s", n.Description.Hostname, err, label.SSH, n.ID)
 		}
 	}
-	script := installScripts[path.Ext(o.Package)] + rejoinScript
-	if err := checkRisks(ctx, api, nodes, logins); o.Check || err != nil && !o.Force {
+	warning, err := checkRisks(ctx, api, nodes, logins, o.Force)
+	if err != nil || o.Check {
 		return err
-	} else if err != nil {
-		fmt.Fprintln(dockerCLI.Err(), "Warning:", strings.TrimSuffix(err.Error(), riskAdvice))
 	}
+	if warning != "" {
+		fmt.Fprintln(dockerCLI.Err(), "Warning:", warning)
+	}
+	script := installScripts[path.Ext(o.Package)] + rejoinScript
 	if o.Force {
 		script = "MESHD_UPGRADE=force\n" + script
 	}

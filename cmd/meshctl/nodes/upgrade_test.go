@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -22,6 +23,9 @@ type fakeSwarm struct {
 	spec       swarm.Spec
 	nodes      []swarm.Node
 	services   []swarm.Service
+	level      report.ClusterLevel
+	problems   report.Problems
+	dataPlanes report.Checks
 	conflicted bool
 	failOnce   error // of the next NodeInspect
 	dial       func(context.Context) (net.Conn, error)
