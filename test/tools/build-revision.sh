@@ -8,7 +8,9 @@ commit=$(git rev-parse --quiet --verify --short=8 "$revision^{commit}") ||
 	{ echo "this checkout does not have the revision $revision; if it is shallow, run git fetch --unshallow" >&2; exit 1; }
 dir=$PWD/build/$commit
 missing=()
-for package in ./cmd/meshd ./cmd/meshd-http "${@:2}"; do [ -x "$dir/${package##*/}" ] || missing+=("$package"); done
+packages=(./cmd/meshd "${@:2}")
+if git cat-file -e "$commit:cmd/meshd-http" 2>/dev/null; then packages+=(./cmd/meshd-http); fi # 0.1 has none
+for package in "${packages[@]}"; do [ -x "$dir/${package##*/}" ] || missing+=("$package"); done
 if [ ${#missing[@]} -gt 0 ]; then
 	echo "building $revision in build/$commit" >&2
 	source=$(mktemp -d)
