@@ -46,7 +46,7 @@ func newSimEngine(t testing.TB, seed uint64) *simEngine {
 func (e *simEngine) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	d, err := e.Engine.Describe(ctx)
 	d.Hostname = cmp.Or(e.hostname, d.Hostname)
-	d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.NetworkPolicy), store.Plugin(feature.Devices))
+	d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.NetworkPolicy), store.Plugin(feature.EBPF))
 	return d, err
 }
 

@@ -40,7 +40,6 @@ func runFilesCluster(t *testing.T, labels map[string]string, test func(c filesCl
 	synctest.Test(t, func(t *testing.T) {
 		c := filesCluster{dataCluster{&user{simulation: newSimulation(t, 1, 1, 2)}}}
 		defer c.close()
-		c.until("the level has risen", func(v *store.View) error { return v.Require("the test", store.Need{Level: store.LevelKinds}) })
 		var key swarm.SecretCreateResponse
 		c.expect(http.StatusCreated, http.MethodPost, "/secrets/create", swarm.SecretSpec{Annotations: swarm.Annotations{Name: "key"}, Data: []byte("one")}, &key)
 		c.create("web", func(s *swarm.ServiceSpec) {

@@ -223,7 +223,8 @@ func TestStoredConflictsAreRepairedByUpdates(t *testing.T) {
 			var service swarm.Service
 			n.call(s.ctx(), http.MethodGet, "/services/"+name, nil, &service)
 			edit(&service.Spec)
-			status, text := n.call(s.ctx(), http.MethodPost, fmt.Sprint("/services/", name, "/update?version=", service.Version.Index), service.Spec, nil)
+			path := fmt.Sprint("/services/", name, "/update?version=", service.Version.Index)
+			status, text := n.call(s.ctx(), http.MethodPost, path, service.Spec, nil)
 			t.Log(name, status, text)
 			return status
 		}

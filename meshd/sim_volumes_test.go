@@ -174,19 +174,16 @@ func TestTaskPrefersItsVolume(t *testing.T) {
 		"label": func(c dataCluster) {
 			c.create("db", func(s *swarm.ServiceSpec) { s.Labels = map[string]string{label.Volume: volumes.Anywhere} })
 		},
-		"swarm of an earlier version": func(c dataCluster) {
-			c.change(func(tx *store.Tx) { next := *tx.Cluster(); next.PinsVolumes = false; tx.Update(&next) })
-			c.create("db", func(s *swarm.ServiceSpec) { // the old task has the port until it has stopped
-				s.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 1, PublishedPort: 1, PublishMode: swarm.PortConfigPublishModeHost}}}
-			})
-		},
-		"level that is held": func(c dataCluster) {
+		"old cluster that is held": func(c dataCluster) {
 			c.change(func(tx *store.Tx) {
 				next := *tx.Cluster()
-				next.PinsVolumes, next.Level, next.Spec.Labels = false, store.LevelFirst, map[string]string{label.HoldLevel: "test"}
+				next.PinsVolumes, next.Level, next.Spec.Labels = false, store.Floor, map[string]string{label.HoldLevel: "test"}
 				tx.Update(&next)
 			})
-			c.create("db")
+			c.create("db", func(s *swarm.ServiceSpec) { // the old task has the port until it has stopped
+				port := swarm.PortConfig{TargetPort: 1, PublishedPort: 1, PublishMode: swarm.PortConfigPublishModeHost}
+				s.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{port}}
+			})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -239,26 +236,5 @@ func TestVolumesOnTwoNodes(t *testing.T) {
 		c.expect(http.StatusOK, http.MethodDelete, "/services/db", nil, nil)
 		c.forceUpdate("other", withLogs, func(s *swarm.ServiceSpec) { s.TaskTemplate.Placement = nil })
 		c.await("other", "waits", func(t *store.Task) bool { return strings.Contains(t.Status.Err, "but volume logs is on node") })
-	})
-}
-
-func TestVolumesOfAnUpgradedSwarmAreRecorded(t *testing.T) {
-	runDataCluster(t, func(c dataCluster) {
-		setLevel := func(l store.Level, labels map[string]string) {
-			c.change(func(tx *store.Tx) { next := *tx.Cluster(); next.Level, next.Spec.Labels = l, labels; tx.Update(&next) })
-		}
-		setLevel(store.LevelFirst, map[string]string{label.HoldLevel: "test"})
-		c.create("db")
-		home, _ := c.runs("db")
-		if message := c.expect(http.StatusBadRequest, http.MethodGet, "/mesh/volumes", nil, nil); !strings.Contains(message, "level") {
-			c.Errorf("message %s", message)
-		}
-		setLevel(store.LevelKinds, nil)
-		c.until("the volume is recorded", func(v *store.View) error {
-			if vol := v.Volume("data", home.id); vol == nil || !slices.Equal(vol.Services, []string{"db"}) {
-				return fmt.Errorf("it is %+v", vol)
-			}
-			return nil
-		})
 	})
 }

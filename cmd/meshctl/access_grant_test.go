@@ -23,7 +23,7 @@ func (s shop) asDeployerOf(stack string, fn func()) {
 }
 
 func TestAccessGrant(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.wantOf(0, "network create -d overlay shared")
 	s.wantOf(0, "service create -d --name old --label mesh.http.host=www.old.example nginx")
 	const all = " --host *.Shop.example --port 8000-8010 --network shared --path /srv/shop/ --image acme/*"
@@ -84,7 +84,7 @@ func TestOneTripToTheAdmin(t *testing.T) {
 		{"compose -p shop up", "build: ."},
 	} {
 		t.Run(c.command, func(t *testing.T) {
-			s := upgradedShop(t)
+			s := shopWithRegistry(t)
 			s.wantOf(0, "network create -d overlay proxy")
 			s.wantOf(0, "access grant shop --max-replicas 1 --max-memory 100M")
 			s.saveFiles("compose.yaml", strings.Replace(needy, "BUILD", c.source, 1), "key", "sesame", "Dockerfile", "FROM scratch")
@@ -120,7 +120,7 @@ func TestOneTripToTheAdmin(t *testing.T) {
 }
 
 func TestCheckBeforeABuildAcceptsWhatADeployWould(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	const kept = "services: {vpn: {image: bank_vpn, cap_add: [NET_ADMIN]}, db: {image: pg, ports: ['5432:5432']}, "
 	s.saveFiles("stack.yaml", kept+"}", "Dockerfile", "FROM scratch")
 	s.want(0, "deploy")
@@ -137,7 +137,7 @@ func TestCheckBeforeABuildAcceptsWhatADeployWould(t *testing.T) {
 }
 
 func TestRollbackListsAllGrants(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	for _, text := range []string{"a: {image: pg, ports: ['81:81']}, b: {image: pg, ports: ['82:82']}", "a: {image: pg}, b: {image: pg}"} {
 		s.saveFiles("stack.yaml", "services: {"+text+"}")
 		s.want(0, "deploy")
@@ -148,7 +148,7 @@ func TestRollbackListsAllGrants(t *testing.T) {
 func TestExamplesNeedOnlyHostsAndPorts(t *testing.T) {
 	t.Setenv("POSTGRES_PASSWORD", "x")
 	examples, _ := filepath.Abs("../../examples")
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	os.CopyFS(".", os.DirFS(examples))
 	text, _ := os.ReadFile("guestbook/compose.yaml")
 	s.saveFiles("guestbook/stack.yaml", strings.Replace(string(text), "build: .", "image: python", 1), "key", "sesame")

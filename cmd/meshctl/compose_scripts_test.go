@@ -27,7 +27,7 @@ func (s shop) wantStart(command string, texts ...string) {
 }
 
 func TestComposeStartSendsOnlyFiles(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	os.Mkdir("site", 0o700)
 	s.saveFiles("site/edited", "1", "site/removed", "1", "site/filled", "", "a", "a", "b", "b")
 	s.saveProject(`web: {environment: {A: "1\n2"}, volumes: ['./site:/site:ro', './a:/moved:ro']}`)
@@ -55,7 +55,7 @@ func TestComposeStartSendsOnlyFiles(t *testing.T) {
 }
 
 func TestOperatorsStopAndRestartProjects(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.saveFiles("a", "a")
 	s.saveProject("web: {volumes: ['./a:/a:ro']}")
 	s.wantOf(0, "compose up")
@@ -69,7 +69,7 @@ func TestOperatorsStopAndRestartProjects(t *testing.T) {
 }
 
 func TestComposePullChangesOnlyTheNextUp(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.become(access.Deployer, "shop")
 	s.saveProject("web: {}")
 	last := ""
@@ -84,7 +84,7 @@ func TestComposePullChangesOnlyTheNextUp(t *testing.T) {
 }
 
 func TestComposeRemovesOnlyWhatIsAsked(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.saveProject("web: {}", "db: {}", "cache: {}")
 	s.wantOf(0, "compose up")
 	s.wantOf(0, "service scale -d shop_web=1 shop_db=1")
@@ -107,7 +107,7 @@ func TestComposeRemovesOnlyWhatIsAsked(t *testing.T) {
 }
 
 func TestComposeNeverPulls(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	id := func(digit string) string { return "sha256:" + strings.Repeat(digit, 64) }
 	build := func(digit string, names ...string) {
 		s.Engine.Built = map[string]string{}

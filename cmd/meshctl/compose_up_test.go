@@ -30,9 +30,8 @@ func (s shop) saveProject(services ...string) {
 	s.saveFiles("compose.yaml", text)
 }
 
-func upgradedShop(t *testing.T) shop {
+func shopWithRegistry(t *testing.T) shop {
 	s := newShop(t)
-	s.Control.Upgrade(t)
 	var lookups atomic.Int32
 	s.Engine.Registry = func(w http.ResponseWriter) { // each lookup finds a newer image
 		fmt.Fprintf(w, `{"Descriptor":{"digest":"sha256:%064d"},"Platforms":[{}]}`, lookups.Add(1))
@@ -41,7 +40,7 @@ func upgradedShop(t *testing.T) shop {
 }
 
 func TestComposeUpReadsFilesOfWindows(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	t.Setenv("EMPTY", "from the shell")
 	windows := func(text string) string {
 		text, _ = unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(strings.ReplaceAll(text, "\n", "\r\n"))
@@ -71,8 +70,8 @@ func TestComposeUpReadsFilesOfWindows(t *testing.T) {
 }
 
 func TestComposeUpOfSomeServices(t *testing.T) {
-	s := upgradedShop(t)
-	const mounts = "volumes: ['data:/d', './new:/e', '/srv/pg:/f']"
+	s := shopWithRegistry(t)
+	const mounts = "volumes: ['data:/d', './new:/e', '/srv/pg:/f'], deploy: {placement: {constraints: [node.hostname==node1]}}"
 	const db, tool = "db: {" + mounts + "}", "tool: {" + mounts + ", profiles: [tools]}"
 	s.saveProject(db, tool, "web: {depends_on: [db]}", "old: {}")
 	s.wantOf(2, "compose up --dry-run --no-deps web", "shop_web", "!shop_db")
@@ -92,7 +91,7 @@ func TestComposeUpOfSomeServices(t *testing.T) {
 }
 
 func TestComposeUpWarnsOfAnInterruption(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.saveProject("web: {ports: ['80:80']}")
 	s.wantOf(1, "compose up --scale web=1 --wait-timeout 1", "timed out") // no task runs here
 	s.saveProject("web: {ports: ['80:80'], command: new}")
@@ -103,7 +102,7 @@ func TestComposeUpWarnsOfAnInterruption(t *testing.T) {
 }
 
 func TestStackDeployNamesCompose(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.want(2, "diff", "!compose up")
 	s.saveProject("web: {env_file: app.env, container_name: www, volumes: ['./d:/d'], user: '${WHO:-1}'}")
 	s.saveFiles(".env", "WHO=2", "app.env", `A="b"`, "compose.override.yml", "")
@@ -123,7 +122,7 @@ func TestUnlimitedRestartsAreOneVersion(t *testing.T) {
 
 func TestComposeUpKeepsTheConstraintOfRelease07(t *testing.T) {
 	const former = "engine.labels.mesh.capability!=2"
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.saveProject(`web: {volumes: ["./run.sh:/run.sh:ro"], deploy: {placement: {constraints: [node.role==manager]}}}`)
 	if err := os.WriteFile("run.sh", []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)

@@ -18,7 +18,6 @@ func (s shop) policy(status int, command, text string) {
 func TestPolicy(t *testing.T) {
 	s := newShop(t)
 	s.edit("mesh.vip:", "mesh.allow.to: cache, mesh.vip:")
-	s.Control.Upgrade(t)
 	s.policy(0, "default --stack shop audit", "has no services yet")
 	s.want(0, "deploy", "enforced although stack shop audits")
 	s.policy(0, "wait shop_cache", "in audit mode")

@@ -7,7 +7,6 @@ import (
 
 func TestCommandsWaitForRevocations(t *testing.T) {
 	s := newShop(t)
-	s.Control.Upgrade(t)
 	s.Control.Revoked = []string{"service/shop_web", "stack/shop", "swarm"}
 	const late = "node node3 (down) may still allow what was taken away from service/shop_web"
 	s.want(1, "deploy", "the change is stored, but", late)

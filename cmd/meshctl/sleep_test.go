@@ -11,7 +11,6 @@ import (
 
 func TestSleepingService(t *testing.T) {
 	s := newShop(t)
-	s.Control.Upgrade(t)
 	s.want(0, "deploy")
 	s.want(0, "services shop", "!sleeping")
 	cache := *s.Control.Service("shop_cache")

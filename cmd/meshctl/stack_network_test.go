@@ -4,7 +4,6 @@ import "testing"
 
 func TestDeployWarnsOfNetworkOptions(t *testing.T) {
 	s := newShop(t)
-	s.Control.Upgrade(t)
 	s.edit("{ipam:", `{driver_opts: {multicast: "true", com.docker.network.driver.mtu: 1400}, ipam:`)
 	s.want(0, "deploy", "without effect on overlay networks: multicast", "!no subnet")
 	s.want(0, "deploy", "!exists without")

@@ -18,7 +18,6 @@ func (s shop) file(services ...string) {
 
 func shopOf(t *testing.T, services ...string) shop {
 	s := newShop(t)
-	s.Control.Upgrade(t)
 	s.file(services...)
 	s.want(0, "deploy")
 	return s

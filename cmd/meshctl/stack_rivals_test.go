@@ -14,7 +14,7 @@ import (
 const stackFlag = " -l " + store.StackLabel + "="
 
 func TestOpenRollbackGivesOperatorsNothing(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.savePlain("1", "")
 	s.want(0, "deploy")
 	s.Create(&store.Deploy{ID: "rollback", Stack: "shop", Number: 2, Open: true, Restores: 1})
@@ -26,7 +26,7 @@ func TestOpenRollbackGivesOperatorsNothing(t *testing.T) {
 }
 
 func TestLongerStackAdoptsNothing(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.Create(&store.Credential{ID: "ci", Stacks: []string{"shop"}}, &store.Trust{Name: "next", Stacks: []string{"shop_next"}})
 	s.saveFiles("key", "guessed", "other", "unknown")
 	s.become(access.Deployer, "shop")
@@ -46,7 +46,7 @@ func TestLongerStackAdoptsNothing(t *testing.T) {
 }
 
 func TestSecretsOfOthersLookMissing(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.Create(&store.Stack{Name: "shop", Hosts: []string{"shop.example"}})
 	s.saveFiles("key", "data")
 	s.wantOf(0, "secret create bank_key key")
@@ -64,14 +64,14 @@ func TestSecretsOfOthersLookMissing(t *testing.T) {
 }
 
 func TestDeployerCannotFeedPrivilegedServices(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.Create(&store.Stack{Name: "tools", Images: []string{"*"}})
 	s.wantOf(0, "service create -d --cap-add SYS_ADMIN --name tools_agent"+stackFlag+"tools shop_agent")
 	s.become(access.Deployer, "shop").Do("POST", "/build?t=shop_agent", nil).Want(http.StatusForbidden, "may not change")
 }
 
 func TestShortNameOnASharedNetwork(t *testing.T) {
-	s, shared := upgradedShop(t), &store.Network{Ready: true}
+	s, shared := shopWithRegistry(t), &store.Network{Ready: true}
 	shared.ID, shared.Spec.Name = "sharedid", "shared"
 	s.Create(shared, &store.Stack{Name: "shop", Networks: []string{shared.ID}})
 	const file = "networks: {default: {name: shared, external: true}}\nservices:\n  web:\n    image: web:"

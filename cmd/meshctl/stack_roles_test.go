@@ -37,7 +37,7 @@ services:
 func TestRolesWithDockersClients(t *testing.T) {
 	for name, binary := range apitest.Clients(t) {
 		t.Run(name, func(t *testing.T) {
-			docker, s := apitest.NewCLI(t, binary), upgradedShop(t)
+			docker, s := apitest.NewCLI(t, binary), shopWithRegistry(t)
 			deploy := []string{"stack", "deploy", "-c", "stack.yaml", "shop"}
 			docker.Rig = s.become(access.Deployer, "shop")
 			for _, version := range []string{"1", "2"} {
@@ -61,7 +61,7 @@ func TestRolesWithDockersClients(t *testing.T) {
 }
 
 func TestRolesWithDrafts(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.become(access.Deployer, "shop")
 	s.savePlain("1", "cache: {image: cache}")
 	s.want(2, "diff", "shop_default", "shop_cache")
@@ -92,7 +92,7 @@ func TestRolesWithDrafts(t *testing.T) {
 }
 
 func TestDeployerCannotReachWhatAnAdminHasAdded(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.savePlain("1", "root: {image: cache, cap_add: [SYS_ADMIN], secrets: [key]}")
 	s.want(0, "deploy")
 	s.become(access.Deployer, "shop")
@@ -122,7 +122,7 @@ func TestDeployerCannotReachWhatAnAdminHasAdded(t *testing.T) {
 }
 
 func TestVolumeStaysWithTheFirstStack(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	create := func(status int, stack, volume string) {
 		t.Helper()
 		s.wantOf(status, "service create -d --name "+stack+"_"+store.NewID()+" -l "+store.StackLabel+"="+stack+" --mount dst=/v,src="+volume+" cache")
@@ -168,7 +168,7 @@ func TestVolumeStaysWithTheFirstStack(t *testing.T) {
 }
 
 func TestRolesWithLimitsCommandsAndProblems(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.Create(&store.Stack{Name: "shop", MaxReplicas: 3}, &store.Problem{ID: "own", Subject: store.Subject{Stack: "shop"}}, &store.Problem{ID: "other"})
 	as := s.become(access.Deployer, "shop")
 	s.savePlain("1", "cache: {image: cache}")
@@ -193,7 +193,7 @@ func TestRolesWithLimitsCommandsAndProblems(t *testing.T) {
 }
 
 func TestDraftBelongsToItsCreatorAndStack(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	own, other := s.become(access.Deployer), s.As(access.User{Name: "other", Role: access.Deployer})
 	create := func(r *apitest.Rig) apitest.Response {
 		return r.Do("POST", report.DraftsPath+"create", report.DraftRequest{Name: "shop"})
@@ -211,7 +211,7 @@ func TestDraftBelongsToItsCreatorAndStack(t *testing.T) {
 }
 
 func TestDeployerReachesOnlyTheVolumesOfItsStack(t *testing.T) {
-	s := upgradedShop(t)
+	s := shopWithRegistry(t)
 	s.Change(func(tx *store.Tx) error {
 		n := *tx.Node("node1id")
 		n.Description.Engine.Plugins = append(n.Description.Engine.Plugins, store.Plugin(feature.VolumeOps))

@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // shop runs meshctl against the real API, in a folder with a stack file.
@@ -55,7 +56,6 @@ func newShop(t *testing.T) shop {
 // runningShop returns a deployed shop with tasks on node1.
 func runningShop(t *testing.T) shop {
 	s := newShop(t)
-	s.Control.Upgrade(t)
 	s.want(0, "deploy")
 	web := s.Control.Service("shop_web")
 	s.Create(membertest.RunningTask(web, 1), membertest.RunningTask(web, 2), membertest.RunningTask(s.Control.Service("shop_cache"), 1))
@@ -132,7 +132,6 @@ func TestStackDiff(t *testing.T) {
 
 func TestRefusedStackChangesNothing(t *testing.T) {
 	s := newShop(t)
-	s.Control.Upgrade(t)
 	defer s.frozen()()
 	s.want(2, "diff", "create network shop_default", "create secret shop_key", "+ Host name: a.example.com", "starts 2 tasks")
 	s.edit("cache:1", "cache:1\n    ports: ['8080:80']")
@@ -210,11 +209,10 @@ func TestStackRollbackOfAServiceThatWasNotSent(t *testing.T) {
 
 func TestStackThatSendsAConfigTwice(t *testing.T) {
 	s := newShop(t)
-	s.Control.Upgrade(t)
 	s.edit("  conf:", "  again: {name: shop_conf, content: first-config}\n  conf:", "[conf]", "[conf, again]")
 	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/commit") { // after any write, the draft's versions differ from the cluster's
-			s.Control.Upgrade(t)
+			s.Change(func(tx *store.Tx) error { tx.Update(new(*tx.Cluster())); return nil })
 		}
 		s.Server.ServeHTTP(w, r)
 	})))

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// next is the release that main is on its way to. docs/upgrades.md lists the earlier ones.
+// next is the release that main is on its way to. CHANGELOG.md lists the earlier ones.
 const next = "0.8.0"
 
 // Info says which source a program was built from. Commit and Time are empty if it was built outside of a repository.

@@ -1,13 +1,13 @@
 package api_test
 
 import (
-	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/meshd/meshd/meshd/api/apitest"
-	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -42,31 +42,39 @@ func TestLabelsWithoutEffect(t *testing.T) {
 	})
 	r.Do("GET", "/info", nil).Want(200, "you probably mean mesh.max-tasks")
 
-	var reports doctor.Reports
-	if err := json.Unmarshal(r.Do("GET", "/mesh/doctor", nil).Want(200, "").Body, &reports); err != nil {
-		t.Fatal(err)
-	}
 	var got []string
-	for _, f := range reports.Cluster {
-		if f.Check == "labels" {
-			got = append(got, string(f.Level)+" "+f.Says)
+	r.Control.Store().View(func(v *store.View) {
+		c := judge.Case{View: v, Now: time.Now()}
+		for _, j := range judge.All() {
+			keys := []string{""}
+			if j.Keys != nil {
+				keys = j.Keys(v)
+			}
+			for _, key := range keys {
+				j.Find(&c, key)
+			}
 		}
-	}
+		for _, f := range c.Findings {
+			if f.Check == "labels" {
+				got = append(got, string(f.Severity)+" "+f.Cause)
+			}
+		}
+	})
 	want := []string{
-		`problem cluster: unknown label "mesh.max-task" on the cluster has no effect`,
-		`problem config ini: label "mesh.lb" has no effect on a config`,
-		`problem network back: label "mesh.encrypt" has no effect on a network`,
-		`problem network lan: label "mesh.lb" has no effect on a network`,
-		`problem node node1: label "mesh.weight" has no effect on a Docker Engine`,
-		`problem node node1: unknown label "mesh.wieght" on a node has no effect`,
-		`ok secret key: unknown label "mesh.zone" on a secret has no effect`,
-		`problem service db: label "mesh.ingress" has no effect on a container`,
-		`problem service db: label "mesh.volume" has no effect on a volume`,
-		`problem service db: unknown label "mesh.publsh" on a service has no effect`,
+		`warning cluster: unknown label "mesh.max-task" on the cluster has no effect`,
+		`warning config ini: label "mesh.lb" has no effect on a config`,
+		`warning network back: label "mesh.encrypt" has no effect on a network`,
+		`warning network lan: label "mesh.lb" has no effect on a network`,
+		`warning node node1: label "mesh.weight" has no effect on a Docker Engine`,
+		`warning node node1: unknown label "mesh.wieght" on a node has no effect`,
+		`note secret key: unknown label "mesh.zone" on a secret has no effect`,
+		`warning service db: label "mesh.ingress" has no effect on a container`,
+		`warning service db: label "mesh.volume" has no effect on a volume`,
+		`warning service db: unknown label "mesh.publsh" on a service has no effect`,
 	}
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		t.Errorf("doctor found\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("found\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }

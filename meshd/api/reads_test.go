@@ -66,7 +66,7 @@ func addDevices(tx *store.Tx) {
 	}
 	for _, n := range tx.Nodes() {
 		next := *n
-		next.Description.Engine.Plugins = append(slices.Clip(n.Description.Engine.Plugins), store.Plugin(feature.Devices))
+		next.Description.Engine.Plugins = append(slices.Clip(n.Description.Engine.Plugins), store.Plugin(feature.EBPF))
 		tx.Update(&next)
 	}
 }
@@ -78,7 +78,6 @@ func shopAndZebra(t *testing.T, change ...func(*api.Config)) *apitest.Rig {
 			return web.Status{Routes: []web.Route{{Service: "shopid"}, {Service: "zebraid"}}, Problems: []web.Problem{{Service: "zebraid"}}}, nil
 		}
 	})...)
-	r.Control.Upgrade(t)
 	shared := &store.Network{Ready: true}
 	shared.ID, shared.Spec.Name = "sharedid", "shared"
 	r.Create(shared)
@@ -237,7 +236,6 @@ func TestViewerFollowsEvents(t *testing.T) {
 func TestPasswordsInLabels(t *testing.T) {
 	const prefix, key = "traefik.http.middlewares.m.", "traefik.http.middlewares.m.plugin.jwt.key"
 	r, s := apitest.New(t), objectsOfStack(t, "shop")[0].(*store.Service)
-	r.Control.Upgrade(t)
 	s.Spec.Labels = map[string]string{key: "sesame", "mesh.http.users": "sesame"}
 	r.Create(s)
 	labels := func(u access.User, agent string) map[string]string {
@@ -261,7 +259,6 @@ func TestPasswordsInLabels(t *testing.T) {
 // BenchmarkRestrictedUser reports the time of a user's request as a multiple of an admin's, with 1,000 stacks. The two take turns.
 func BenchmarkRestrictedUser(b *testing.B) {
 	r := apitest.New(b)
-	r.Control.Upgrade(b)
 	for i := range 1000 {
 		r.Create(objectsOfStack(b, fmt.Sprint("s", i))...)
 	}

@@ -61,7 +61,7 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - yyy ??? yyy y 200 GET /mesh/requests?service=shop_x
 
 - --y --- --y y 200 POST /mesh/projects/image {"Project":"shop","Ref":"nginx"}
-- --y --? --y y 500 POST /mesh/projects/adopt {"Project":"shop","Task":"shopid"}
+- --y --? --y y 200 POST /mesh/projects/adopt {"Project":"shop","Task":"shopid"}
 - --- --- --- y 200 POST /mesh/projects/survey {"Project":"shop"}
 - --- --- --- y 500 POST /mesh/projects/check {"Project":"shop"}
 - --- --- --- y 500 POST /mesh/projects/take {"Project":"shop"}

@@ -11,8 +11,8 @@ import (
 	"github.com/meshd/meshd/meshd/api/apitest"
 )
 
-// Earlier managers and nodes read what the API stores.
-func TestSwitchesAreStoredAsEarlierVersionsSpellThem(t *testing.T) {
+// Another spelling would change a spec, which can replace its tasks.
+func TestSwitchesAreStoredInOneSpelling(t *testing.T) {
 	r := apitest.New(t)
 	want := func(labels map[string]string, text string) {
 		t.Helper()

@@ -122,7 +122,7 @@ func Read(r io.Reader) (Info, *store.Store, error) {
 		return Info{}, nil, damaged(err)
 	}
 	written := string(line[len(magic) : len(line)-1])
-	if n, err := strconv.ParseUint(written, 10, 16); err != nil || store.Level(n) < store.LevelFirst || store.Level(n) > store.Capability {
+	if n, err := strconv.ParseUint(written, 10, 16); err != nil || store.Level(n) < store.Oldest || store.Level(n) > store.Capability {
 		return Info{}, nil, fmt.Errorf("%w: its format has version %.20q, this version of meshd reads up to %d", ErrForeign, written, store.Capability)
 	}
 	info, state, err := readBody(in, file)

@@ -12,7 +12,7 @@ func TestAddressWithoutHolder(t *testing.T) {
 	s, p := storetest.New()
 	a := &store.Address{}
 	a.Addr = netip.MustParseAddr("2001:db8::10")
-	storetest.Create(t, s, p, &store.Cluster{Level: store.LevelKinds})
+	storetest.Create(t, s, p, &store.Cluster{Level: store.Capability})
 	storetest.Create(t, s, p, a)
 	s.View(func(v *store.View) {
 		for leader, want := range map[string]string{"n1": "down", "": "unknown"} {

@@ -186,7 +186,8 @@ func addSamples(v *store.View, edges edgeSet, nodes map[string]sample) {
 		}
 	}
 	for e, sum := range sums {
-		if e.Requests = sum.Figures(); e.From != fromHTTP { // addRequests also counts those of older nodes
+		e.Requests = sum.Figures()
+		if e.From != fromHTTP { // addRequests has set the rate of those
 			e.Rate = e.Requests.Rate
 		}
 		e.Failures = max(e.Failures, e.Rate*e.Requests.Errors)

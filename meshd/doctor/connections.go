@@ -12,7 +12,7 @@ type Connection struct {
 	// Peer is the other node's ID, and Addr its address for tunnels.
 	Peer string
 	Addr netip.Addr
-	// Hostname is the other node's name. Earlier versions leave it out.
+	// Hostname is the other node's name.
 	Hostname string `json:",omitempty"`
 	// Control, GossipTCP and GossipUDP are the reasons why the peer's ports did not answer. They are empty if the ports
 	// answered, or if the peer does not need them.

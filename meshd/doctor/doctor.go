@@ -90,8 +90,7 @@ type Report struct {
 	Ways     []Connection
 	// GossipPort is the port that Ways were tested with.
 	GossipPort uint16 `json:",omitempty"`
-	// RealPath says that Ways were tested on the path of containers' packets. Earlier versions only test that the tunnel's port is open.
-	RealPath bool `json:",omitempty"`
+	Release07
 	// Open is the number of working connections that Trim removed, and Shut the number of others that it removed.
 	Open, Shut int `json:",omitempty"`
 	// Error is the reason why the node sent no report. All other fields are empty then.

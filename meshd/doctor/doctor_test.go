@@ -31,8 +31,8 @@ func level(findings []Finding, check string) (Level, string) {
 func two() []Report {
 	open := overlay.Arrival{Small: true, Full: true, Size: 1500}
 	return []Report{
-		{Node: "a", Hostname: "one", RealPath: true, Ways: []Connection{{Peer: "b", Addr: netip.MustParseAddr("192.0.2.2"), Arrived: open}}},
-		{Node: "b", Hostname: "two", RealPath: true, Ways: []Connection{{Peer: "a", Addr: netip.MustParseAddr("192.0.2.1"), Arrived: open}}},
+		{Node: "a", Hostname: "one", Ways: []Connection{{Peer: "b", Addr: netip.MustParseAddr("192.0.2.2"), Arrived: open}}},
+		{Node: "b", Hostname: "two", Ways: []Connection{{Peer: "a", Addr: netip.MustParseAddr("192.0.2.1"), Arrived: open}}},
 	}
 }
 
@@ -84,14 +84,6 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestEarlierVersionsAreNamed(t *testing.T) {
-	reports := two()
-	reports[1].RealPath = false
-	if l, says := level(Judge(reports, 4789, 7946), "overlay"); l != Unseen || !strings.HasSuffix(says, ": two") {
-		t.Errorf("%s: %s", l, says)
-	}
-}
-
 func TestJudgeWorker(t *testing.T) {
 	r := Report{Hostname: "two", Ways: []Connection{{Peer: "a", Hostname: "one", Control: "shut"}}}
 	if found := JudgeWorker(r); len(found) != 2 || found[0].Says != "two -> one: shut" || found[1].Level != Unseen {
@@ -114,7 +106,7 @@ func TestLaterExaminationsImproveReports(t *testing.T) {
 // Judge returns the same for trimmed reports as for whole ones.
 func TestTrimmedReports(t *testing.T) {
 	whole := func(shut int) []Report {
-		r := Report{Node: "n0", Hostname: "n0", RealPath: true}
+		r := Report{Node: "n0", Hostname: "n0"}
 		all := []Report{r}
 		for i := range 300 {
 			id := fmt.Sprint("n", i+1)
@@ -123,7 +115,7 @@ func TestTrimmedReports(t *testing.T) {
 				w.GossipUDP = "late"
 			}
 			all[0].Ways = append(all[0].Ways, w)
-			all = append(all, Report{Node: id, Hostname: id, RealPath: true})
+			all = append(all, Report{Node: id, Hostname: id})
 		}
 		return all
 	}

@@ -33,7 +33,7 @@ func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 			}
 			connections++
 			back, listed := ways[[2]string{w.Peer, r.Node}]
-			if !listed && peer.RealPath && peer.Open > 0 { // Trim has removed it, since it works
+			if !listed && peer.Open > 0 { // Trim has removed it, since it works
 				back.Encrypted = &overlay.Arrival{Small: true, Full: true}
 			}
 			out = append(out, pair{r.Name(), peer.Name(), w, back, tunnelPort, gossipPort}.findings()...)
@@ -43,24 +43,7 @@ func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 		out = append(out, passed("ways", "all %d connections between nodes work: control, gossip, overlay", connections))
 	}
 	slices.SortStableFunc(out, func(a, b Finding) int { return cmp.Compare(a.Check, b.Check) })
-	return append(out, earlierVersions(reports)...)
-}
-
-// earlierVersions returns a finding that names the nodes whose tests can pass while containers' packets are dropped, or nil.
-func earlierVersions(reports []Report) []Finding {
-	var names []string
-	for _, r := range reports {
-		if r.Error == "" && !r.RealPath {
-			names = append(names, r.Name())
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	return []Finding{{
-		Check: "overlay", Level: Unseen, Advice: "upgrade them: meshctl node upgrade",
-		Says: "the source address of tunnel packets and the path through WireGuard were not tested on nodes with an earlier meshd: " + some(names),
-	}}
+	return out
 }
 
 // JudgeWorker evaluates the connections that a worker opened to the ports of other nodes.

@@ -24,6 +24,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/rewind"
 	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/leader/services"
+	"github.com/meshd/meshd/orchestrator/migrate"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups"
@@ -63,7 +64,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "reconnect", Run: m.reconnectNodes},
 		{Name: "messages", Run: func(ctx context.Context) error { return m.notifier.Lead(ctx, term) }},
 		{Name: "rewind", Run: rewind.New(m.store, term, m.log).Run},
-		{Name: "levels", Run: admission.NewLevels(m.store, m.Node, m.log).Run},
+		{Name: "levels", Run: m.migrator().Run},
 		{Name: "roles", Run: admission.NewRoles(m.store, m.Node, m.log).Run},
 	}
 }
@@ -72,9 +73,27 @@ func withinLimits(v *store.View, old, next *store.Service) error {
 	return cmp.Or(allow.Limits(v, next.Stack(), old, next), spec.CheckGrowth(v, next))
 }
 
+func (m *Manager) migrator() migrate.Migrator {
+	members := func() (ids []string) {
+		for _, member := range m.Members() {
+			ids = append(ids, member.ID)
+		}
+		return ids
+	}
+	return migrate.Migrator{Store: m.store, Proposer: m.AsLeader(), Members: members, Log: m.log}
+}
+
+// prepareTerm returns when the state is complete and has the form that the loops expect.
+func (m *Manager) prepareTerm(ctx context.Context) error {
+	if err := m.Barrier(ctx); err != nil {
+		return err
+	}
+	return m.migrator().Finish(ctx)
+}
+
 // lead runs the control loops while this manager is the leader.
 func (m *Manager) lead(ctx context.Context) error {
 	changes, stop := m.LeaderChanges()
 	defer stop()
-	return leader.Run(ctx, leader.Config{Changes: changes, Ready: m.Barrier, Components: m.loops, Log: m.log})
+	return leader.Run(ctx, leader.Config{Changes: changes, Ready: m.prepareTerm, Components: m.loops, Log: m.log})
 }

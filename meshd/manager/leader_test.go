@@ -15,7 +15,7 @@ import (
 
 func TestScalingStaysWithinLimits(t *testing.T) {
 	s, p := storetest.New()
-	cluster, web := &store.Cluster{Level: store.LevelMarks}, &store.Service{}
+	cluster, web := &store.Cluster{}, &store.Service{}
 	cluster.Spec.Labels = map[string]string{label.MaxTasks: "100"}
 	web.ID, web.Spec.Name, web.Spec.Labels = "web", "shop_web", map[string]string{label.Scale: "1..500", store.StackLabel: "shop"}
 	web.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(1))}

@@ -53,7 +53,7 @@ type Record struct {
 	Behind netip.Addr `json:",omitzero"`
 	// Hardware is the Config.HardwareID of the machine that has saved the record.
 	Hardware string `json:",omitempty"`
-	// Card is the MAC address of the interface that last had the advertised address, or Behind. Earlier versions leave it empty.
+	// Card is the MAC address of the interface that last had the advertised address, or Behind. Old records lack it.
 	Card string `json:",omitempty"`
 	// Clone says why this machine counts as a copy of the node. It starts no node while this is set.
 	Clone string `json:",omitempty"`

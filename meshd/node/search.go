@@ -29,7 +29,7 @@ import (
 const (
 	// hintsFor is how long a node tries the addresses of Reconnect.
 	hintsFor = time.Hour
-	// ReconnectTimeout is how long Reconnect should wait. Older managers let a node at a new address wait for its former lease.
+	// ReconnectTimeout is how long Reconnect should wait.
 	ReconnectTimeout = 40 * time.Second
 	// searchTimeout limits the calls to one address, and searchAtOnce the addresses that are called at the same time.
 	searchTimeout, searchAtOnce = 10 * time.Second, 64
@@ -139,7 +139,7 @@ func (n *Node) greet(ctx context.Context, addr string) ([]swarm.Peer, error) {
 	}
 	var redirecting sync.WaitGroup
 	redirecting.Go(func() { n.Manager.Redirect(ctx, id.NodeID, addr) })
-	g, _ := manager.Greet(ctx, n.Client, addr, rec.AdvertiseAddr.String()) // earlier versions lack the route, but can still vote
+	g, _ := manager.Greet(ctx, n.Client, addr, rec.AdvertiseAddr.String()) // a manager that fails here can still vote
 	redirecting.Wait()
 	misplaced := func(p swarm.Peer) bool { // at any other address is the machine that has replaced this one
 		return p.NodeID == rec.NodeID && p.Addr != rec.AdvertiseAddr.String() && (n.cfg.NewAddress || consensus.IsVacated(p.Addr))

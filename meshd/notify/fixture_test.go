@@ -39,7 +39,7 @@ func simulate(t *testing.T, fn func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, began: time.Now(), depose: func() {}}
 		w.store, w.proposer = storetest.New()
-		w.save(&store.Cluster{Level: store.LevelMarks})
+		w.save(&store.Cluster{Level: store.Capability})
 		w.ops = w.channel(store.Channel{Name: "ops"})
 		w.elect()
 		defer func() { w.depose() }()

@@ -152,7 +152,7 @@ func (s *ownStore) load() (open bool) {
 func (s *ownStore) set(ctx context.Context, channels []*store.Channel, outage *store.Problem) error {
 	var cluster *store.Cluster
 	s.cfg.Store.View(func(v *store.View) { cluster = v.Cluster() })
-	if s.store.Changed() == 0 { // its level allows the other kinds
+	if s.store.Changed() == 0 { // messages name the cluster
 		if err := store.Transact(ctx, s.store, s.store.Local(), func(tx *store.Tx) error { tx.Create(cluster); return nil }); err != nil {
 			return err
 		}

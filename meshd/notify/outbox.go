@@ -55,7 +55,7 @@ func (o *outbox) track() {
 		Since: o.Now, Advice: "see `meshctl problem ls`",
 	}
 	left := 0
-	for _, p := range problems.Current(o.View, o.Now) {
+	for _, p := range problems.Current(o.View) {
 		for _, e := range p.Effects {
 			o.hidden[e.ID] = true
 		}

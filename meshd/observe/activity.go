@@ -65,7 +65,7 @@ func (o *Observer) Activity(ctx context.Context) (Activity, error) {
 	clients := clientsOf(o.View(), uses)
 	out := Activity{Load: load, Routes: proxied{o.Proxy}.requests(), Refusals: o.recentRefusals()}
 	if o.Samples != nil && out.Routes != nil { // do not wait twice for a proxy that hangs
-		out.Samples, _ = o.Samples(ctx) // an older proxy has none
+		out.Samples, _ = o.Samples(ctx) // the other figures are useful without them
 	}
 	if o.Responses != nil {
 		out.Samples = append(out.Samples, o.Responses.Samples()...)

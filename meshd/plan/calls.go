@@ -17,7 +17,7 @@ import (
 func (p *part) addCallees() {
 	declared := map[netip.Addr]web.Callee{}
 	for _, s := range p.from.Services {
-		if protocols, _ := label.Protocols(s.Labels[label.Protocol]); len(protocols) > 0 { // earlier managers accept invalid values
+		if protocols, _ := label.Protocols(s.Labels[label.Protocol]); len(protocols) > 0 { // a stored value may be invalid
 			for _, vip := range s.VIPs {
 				declared[vip] = web.Callee{ID: s.ID, Name: s.Name, VIP: vip, Protocols: protocols, Held: s.Held, Sleep: web.Sleep{Wait: s.Wait, Sleeping: s.Sleeping}}
 			}

@@ -98,7 +98,7 @@ func refusesProxy(p policy.Policy, port uint16) bool {
 func webService(in local, s protocol.Service) web.Service {
 	out := web.Service{ID: s.ID, Name: s.Name, Stack: s.Labels[store.StackLabel], Labels: HTTPLabels(s.Labels), Created: s.Created, Held: s.Held}
 	out.Wait, out.Sleeping, out.OwnAuth, out.FullName = s.Wait, s.Sleeping, s.OwnAuth, s.FullName
-	out.NoPrimary = s.OnlyPrimary && s.Primary == ""
+	out.NoPrimary, out.KnownSettings = s.OnlyPrimary && s.Primary == "", s.KnownSettings
 	for l, list := range out.Labels {
 		if strings.HasSuffix(l, ".publish") {
 			if out.Addresses == nil {

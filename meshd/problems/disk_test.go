@@ -1,7 +1,6 @@
 package problems
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,25 +28,6 @@ func TestDiskProblemNamesTheLargest(t *testing.T) {
 			r.after(time.Minute, "disk_full|"+want)
 			r.node("n2", "ready")
 			r.after(time.Minute, "disk_low|"+want)
-		})
-	}
-}
-
-func TestNotesOfAnUpgradedCluster(t *testing.T) {
-	cures := map[string]string{"logs_unlimited": label.LogLimit + "=off", "password_unsaved": label.BackupPassword + "=saved"}
-	for reason, cure := range cures {
-		withRig(t, func(r *rig) {
-			for _, labels := range [][]string{nil, {cure}} {
-				c := aCluster(labels...)
-				c.BackupTarget.Password = strings.Repeat("A2", 13)
-				r.save(c, aRepository("db", ""))
-				r.after(time.Minute)
-				r.store.View(func(v *store.View) {
-					if slices.ContainsFunc(Current(v, time.Now()), func(p *store.Problem) bool { return p.Reason == reason }) != (labels == nil) {
-						t.Errorf("labels %v: want the note %s only without labels", labels, reason)
-					}
-				})
-			}
 		})
 	}
 }

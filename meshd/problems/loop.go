@@ -74,12 +74,7 @@ func NewLoop(s *store.Store, p store.Proposer, judges []judge.Judge, log *slog.L
 }
 
 // Run works until ctx is done.
-func (l *Loop) Run(ctx context.Context) error {
-	if l.store.Await(ctx, Stored) != nil {
-		return nil //nolint:nilerr // the term has ended
-	}
-	return control.Run(ctx, l.store, l.log, l)
-}
+func (l *Loop) Run(ctx context.Context) error { return control.Run(ctx, l.store, l.log, l) }
 
 // Reset implements control.Loop.
 func (l *Loop) Reset(v *store.View) {
@@ -89,6 +84,13 @@ func (l *Loop) Reset(v *store.View) {
 			l.touch[i](key)
 		}
 	}
+}
+
+func allKeys(j judge.Judge, v *store.View) []string {
+	if j.Keys == nil {
+		return []string{""}
+	}
+	return j.Keys(v)
 }
 
 // noteChange asks for a round. Further changes do not postpone it.

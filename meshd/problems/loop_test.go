@@ -109,13 +109,24 @@ func TestListIsBounded(t *testing.T) {
 	})
 }
 
-func TestEarlierLevelIsJudgedOnRequest(t *testing.T) {
-	r := newRig(t)
-	r.save(&store.Cluster{Level: store.LevelKinds})
-	r.node("n2", "down")
-	if got := r.list(); len(got) != 1 || got[0].Reason != "node_down" {
-		t.Errorf("got %v, want the node that is down", got)
-	}
+// Another release may have stored reasons that this one does not know.
+func TestUnknownReasonIsClosed(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.stop()
+		r.stop = func() {}
+		p := &store.Problem{ID: "p", Subject: judge.OfCluster(), Severity: store.SeverityWarning, Check: "policy", Reason: "policy_ignored"}
+		r.save(p, &store.Silence{ProblemID: p.ID, Severity: p.Severity, Until: time.Now().Add(time.Hour)})
+		r.after(time.Second, "policy_ignored")
+		r.elect()
+		r.after(time.Second, "policy_ignored")
+		r.after(time.Minute)
+		r.after(time.Hour)
+		r.store.View(func(v *store.View) {
+			if left := v.Silences(); len(left) > 0 {
+				t.Errorf("got the silences %v, want none after their end", left)
+			}
+		})
+	})
 }
 
 // BenchmarkChange measures what the change of one task costs the loop. It must not grow with the cluster.

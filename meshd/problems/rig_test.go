@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -78,7 +79,8 @@ func change[T any, P interface {
 
 func (r *rig) node(id string, state swarm.NodeState) *store.Node {
 	n := &store.Node{}
-	n.ID, n.Description.Hostname, n.Status.State, n.Spec.Role = id, id, state, swarm.NodeRoleWorker
+	n.ID, n.Status.State, n.Spec.Role = id, state, swarm.NodeRoleWorker
+	n.Description = store.WithVersion(swarm.NodeDescription{Hostname: id}, "1")
 	r.save(n)
 	return n
 }
@@ -121,13 +123,21 @@ func (r *rig) crash(t *store.Task) *store.Task {
 
 func (r *rig) list() (out []*store.Problem) {
 	r.store.View(func(v *store.View) {
-		for _, p := range Current(v, time.Now()) {
+		for _, p := range Current(v) {
 			if p.Severity != store.SeverityNote {
 				out = append(out, p)
 			}
 		}
 	})
 	return out
+}
+
+// lists reports whether the list has a problem or a note with a reason.
+func (r *rig) lists(reason string) (found bool) {
+	r.store.View(func(v *store.View) {
+		found = slices.ContainsFunc(Current(v), func(p *store.Problem) bool { return p.Reason == reason })
+	})
+	return found
 }
 
 // after waits, and then wants one problem for each pattern. A pattern has parts of its texts, separated by "|". It returns the first problem.

@@ -16,11 +16,11 @@ import (
 )
 
 // Show returns the list as all views show it, or the part that affects a stack if that is not empty. It adds an entry if this manager
-// cannot know all problems, and one if it has trouble with its disk (consensus.Node.Trouble).
+// has no leader, and one if it has trouble with its disk (consensus.Node.Trouble).
 func Show(v *store.View, hasLeader bool, trouble error, stack string) report.Problems {
 	out, now := report.Problems{}, time.Now()
 	if v.Cluster() != nil { // a manager that has restarted without a quorum has not applied its log
-		for _, p := range Current(v.Whole(), now) {
+		for _, p := range Current(v.Whole()) {
 			if stack != "" {
 				p = inStacks(p, only(stack))
 			}
@@ -37,21 +37,13 @@ func Show(v *store.View, hasLeader bool, trouble error, stack string) report.Pro
 		out = slices.DeleteFunc(out, func(stored report.OpenProblem) bool { return stored.ID == p.ID })
 		out = slices.Insert(out, 0, shown(v, p, now))
 	}
-	own := func(severity store.Severity, check, reason, cause, advice string) report.OpenProblem {
-		return shown(v, &store.Problem{
-			ID: judge.ID(store.KindCluster, store.ClusterID, check, reason), Subject: judge.OfCluster(),
-			Severity: severity, Check: check, Reason: reason, Cause: cause, Advice: advice,
-		}, now)
-	}
-	switch {
-	case !hasLeader:
-		out = slices.Insert(out, 0, own(store.SeverityError, "quorum", catalog.NoLeader,
-			"this manager has no leader, so nothing can be changed, and the rest of the list is out of date",
-			"`meshctl doctor` says why the other managers do not respond, and what to do"))
-	case !Stored(v):
-		out = append(out, own(store.SeverityNote, "problems", catalog.Incomplete,
-			"until the cluster's level rises, the list lacks the problems that only nodes know, such as routes that fail",
-			oneLine(cmp.Or(v.LevelObstacle(store.LevelMarks), "it is about to rise"), maxText)))
+	if !hasLeader {
+		out = slices.Insert(out, 0, shown(v, &store.Problem{
+			ID: judge.ID(store.KindCluster, store.ClusterID, "quorum", catalog.NoLeader), Subject: judge.OfCluster(),
+			Severity: store.SeverityError, Check: "quorum", Reason: catalog.NoLeader,
+			Cause:  "this manager has no leader, so nothing can be changed, and the rest of the list is out of date",
+			Advice: "`meshctl doctor` says why the other managers do not respond, and what to do",
+		}, now))
 	}
 	return out
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/overlay/floating"
 )
 
@@ -46,7 +46,6 @@ func aNode(id string, role swarm.NodeRole, state swarm.NodeState) *store.Node {
 	n := &store.Node{}
 	n.ID, n.Spec.Role, n.Spec.Availability, n.Status.State = id, role, "active", state
 	n.Description = store.WithVersion(swarm.NodeDescription{Hostname: id}, "1")
-	n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.Routing), store.Plugin(feature.ImageTransfer)}
 	return n
 }
 
@@ -146,7 +145,6 @@ func troubles() []trouble {
 		{time.Second, "options_ignored", runs(with(aService("db", "db"), func(s *store.Service) {
 			s.Spec.TaskTemplate.ContainerSpec.Mounts[0].VolumeOptions = &mount.VolumeOptions{DriverConfig: &mount.Driver{Options: map[string]string{"type": "nfs"}}}
 		}), aVolume("db", "n1"))},
-		{time.Minute, "", runs(db, with(aCluster(), func(c *store.Cluster) { c.PinsVolumes = false }))},
 		{2 * time.Minute, "", runs(db, anImage("n1"))},
 		{6 * time.Minute, "image_single", runs(db, anImage("n1"))},
 		{time.Minute, "image_lost|service db|image of other", runs(db, runs(aService("other", "other"), anImage())...)},
@@ -177,6 +175,62 @@ func TestProblemsOfTheState(t *testing.T) {
 				}
 				r.after(c.after, slices.Collect(strings.Lines(c.want))...)
 			})
+		})
+	}
+}
+
+func TestGeneratedPasswordIsNoted(t *testing.T) {
+	withRig(t, func(r *rig) {
+		for _, labels := range [][]string{nil, {label.BackupPassword + "=saved"}} {
+			c := aCluster(labels...)
+			c.BackupTarget.Password = strings.Repeat("A2", 13)
+			r.save(c, aRepository("db", ""))
+			r.after(time.Minute)
+			if r.lists("password_unsaved") != (labels == nil) {
+				t.Errorf("labels %v: want the note only without labels", labels)
+			}
+		}
+	})
+}
+
+// ofRelease returns a node with another meshd. The first release reports no version.
+func ofRelease(n *store.Node, version, capability string) *store.Node {
+	n.Description.Engine.Labels = map[string]string{label.Version: version, label.Capability: capability}
+	return n
+}
+
+func TestNodeTooOld(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.save(ofRelease(aNode("n1", "worker", "ready"), "0.7.0", "4"))
+		r.after(time.Minute)
+		for _, state := range []swarm.NodeState{"ready", "unknown", "down"} {
+			r.save(ofRelease(aNode("n1", "worker", state), "0.1.0~dev", "4"))
+			r.after(time.Minute, "error node_too_old|n1 is refused|(0.1.0~dev)|keep running|upgrade meshd on it, and reboot it")
+		}
+		r.save(ofRelease(aNode("n1", "worker", "down"), "", ""))
+		r.after(time.Minute, "error node_too_old|unknown version")
+		r.save(with(ofRelease(aNode("n2", "worker", "down"), "", ""), func(n *store.Node) { n.Explain(reasons.Left, "left") }))
+		r.node("n1", "ready")
+		r.after(time.Minute)
+	})
+}
+
+func TestRollingUpgradeIsNoAlarm(t *testing.T) {
+	for reason, labels := range map[string][]string{"level_blocked": nil, "upgrade_unfinished": {label.HoldLevel + "=upgrade"}} {
+		withRig(t, func(r *rig) {
+			previous := func(id string) *store.Node { return ofRelease(aNode(id, "manager", "ready"), "0.7.0", "4") }
+			r.save(with(aCluster(labels...), func(c *store.Cluster) { c.Level = store.Floor }))
+			r.save(aNode("n1", "manager", "ready"), previous("n2"), previous("n3"))
+			r.after(20 * time.Minute)
+			r.save(aNode("n2", "manager", "ready"))
+			r.elect()
+			r.after(30 * time.Minute)
+			if !r.lists(reason) {
+				t.Errorf("want the note %s during the upgrade", reason)
+			}
+			r.after(15*time.Minute, "warning "+reason)
+			r.save(aNode("n3", "manager", "ready"), aCluster())
+			r.after(time.Minute)
 		})
 	}
 }

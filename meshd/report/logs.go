@@ -25,6 +25,6 @@ type LogLine struct {
 	Partial bool `json:",omitempty"`
 	// Error says which lines are missing, and names the node. If it is set, Time and Text are not.
 	Error string `json:",omitempty"`
-	// Warning says that the error is expected, as for a node of an earlier version.
+	// Warning says that the error is expected, and does not make the search fail.
 	Warning bool `json:",omitempty"`
 }

@@ -14,8 +14,6 @@ type Policy struct {
 	Missing []MissingNode `json:",omitempty"`
 	// Held are the services whose new rules wait with their version, for a dependency or a hook.
 	Held []string `json:",omitempty"`
-	// Ignored says that an older manager has stored labels, which have no effect until the level of the cluster rises.
-	Ignored bool `json:",omitempty"`
 	// Changed says that the last update of one of the services has changed its policy.
 	Changed bool `json:",omitempty"`
 	// Warnings name what policies and restricted ranges cannot cover, and invalid labels of the swarm.

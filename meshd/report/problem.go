@@ -5,11 +5,8 @@ import "time"
 // ProblemsPath lists what is wrong. ID/silence is below it.
 const ProblemsPath = "/mesh/problems"
 
-// Reasons of the entries which say that the list cannot be trusted.
-const (
-	ReasonNoLeader   = "no_leader"
-	ReasonIncomplete = "incomplete"
-)
+// ReasonNoLeader is the reason of the entry which says that the list is out of date.
+const ReasonNoLeader = "no_leader"
 
 // Problems is the list of what is wrong, the most urgent first. It is empty only if all is known to be well.
 type Problems []OpenProblem

@@ -14,8 +14,8 @@ const (
 	MaxChanges = 10
 	// LateHeld is the reason of an entry that stands for all nodes, while the new version of a service may not start.
 	LateHeld = "held"
-	// LateUpdating and LateUnconfirmed are the reasons protocol.NodeUpdating and protocol.NodeUnconfirmed.
-	LateUpdating, LateUnconfirmed = "updating", "unconfirmed"
+	// LateUpdating is the reason protocol.NodeUpdating.
+	LateUpdating = "updating"
 )
 
 // LateNode is a node that is not known to hold changes that take access away.
@@ -30,9 +30,8 @@ type LateNode struct {
 // Advice says what to do about the node.
 func (n LateNode) Advice() string {
 	return cmp.Or(map[string]string{
-		LateHeld:        "it waits for depends_on or pre_start",
-		LateUpdating:    `a task keeps its host port until the update replaces it, see "meshctl service ps"`,
-		LateUnconfirmed: "its manager cannot confirm that until it is upgraded",
+		LateHeld:     "it waits for depends_on or pre_start",
+		LateUpdating: `a task keeps its host port until the update replaces it, see "meshctl service ps"`,
 	}[n.Reason], `bring the node back, or switch it off and remove it with "meshctl node rm"`) + `; "meshctl policy wait" checks again`
 }
 

@@ -13,8 +13,8 @@ const (
 const (
 	// UserHeader has a Credential as JSON. It makes an admin's request that of this user.
 	UserHeader = "X-Meshd-User"
-	// AsUserPath goes before the path of a request with UserHeader or a token. Older managers would ignore both, but refuse unknown paths
-	// below /swarm. Newer ones put UserHeader into the response.
+	// AsUserPath goes before the path of a request with UserHeader or a token. Docker's own socket would ignore both, but refuses
+	// unknown paths below /swarm. A manager puts UserHeader into the response.
 	AsUserPath = "/swarm/as-user"
 	// DashboardUsersPath takes DashboardUsers.
 	DashboardUsersPath = "/mesh/access/dashboard-users"

@@ -79,7 +79,7 @@ const dataTimeout = 5 * time.Second
 
 // Examine implements the API's Examiner.
 func (e *Examiner) Examine(ctx context.Context) doctor.Report {
-	r := doctor.Report{RealPath: true}
+	r := doctor.Report{Release07: doctor.For07()}
 	r.Hostname, _ = os.Hostname()
 	n := e.cfg.Node()
 	c := doctor.Config{Engine: e.cfg.Engine, StateDir: e.cfg.StateDir, Ports: e.cfg.Ports, Free: n == nil, BesideSwarm: e.cfg.BesideSwarm}

@@ -22,6 +22,6 @@ func TestExpiryWarning(t *testing.T) {
 		}
 	}
 	if got := (Route{Certificate: CertificateReady}).ExpiryWarning(end); got != "" {
-		t.Errorf("an earlier proxy reports no date: %q, want no warning", got)
+		t.Errorf("without a date: %q, want no warning", got)
 	}
 }

@@ -60,6 +60,8 @@ type Service struct {
 	// OwnAuth has the login servers that its routes may find only in its stack. FullName says that those of other stacks find it only by that.
 	OwnAuth  []string `json:",omitempty"`
 	FullName bool     `json:",omitempty"`
+	// KnownSettings says that the manager knows all settings in Labels.
+	KnownSettings bool `json:",omitempty"`
 	// Held is set while tasks are stopped for an operation on their volumes. Requests then wait longer for one.
 	Held bool `json:",omitempty"`
 	// NoPrimary says that the service leads only to its primary, and has none. Requests do not wait then.
@@ -81,7 +83,6 @@ type Task struct {
 	Distant bool `json:",omitempty"`
 	// Port is the default port for routes that specify none, or zero if the task has none.
 	Port uint16
-	// Forwards maps each port of the task to the local address that forwards to it. The JSON name is kept for proxies of earlier
-	// versions.
+	// Forwards maps each port of the task to the local address that forwards to it.
 	Forwards map[uint16]netip.AddrPort `json:"Doors"`
 }

@@ -42,7 +42,7 @@ type Route struct {
 	Answers bool `json:",omitempty"`
 	// Sleeping is true if the next request wakes the service.
 	Sleeping bool `json:",omitempty"`
-	// Validity is that of the certificate. Proxies of earlier versions do not report it.
+	// Validity is that of the certificate, or zero if there is none.
 	Validity Validity `json:",omitzero"`
 }
 

@@ -219,7 +219,8 @@ func TestTokens(t *testing.T) {
 	t.Parallel()
 	h, foreign := newCluster(t), newCluster(t)
 	tokens := h.cluster().JoinTokens
-	c := Candidate{Description: swarm.NodeDescription{Hostname: "w"}, Addr: "192.0.2.7:2377", DataAddr: netip.MustParseAddr("::ffff:192.0.2.8")}
+	c := Candidate{Description: current(), Addr: "192.0.2.7:2377", DataAddr: netip.MustParseAddr("::ffff:192.0.2.8")}
+	c.Description.Hostname = "w"
 
 	j, err := Join(ctx(t), h.addr, parse(t, tokens.Worker), c)
 	noError(t, err)
@@ -279,7 +280,7 @@ func TestRepeatedJoinCreatesOneNode(t *testing.T) {
 	client := rpc.NewJoinClient(parse(t, token))
 	defer client.Close()
 	var a, b joinReply
-	in := joinRequest{Candidate: Candidate{Token: token}, CSR: csr}
+	in := joinRequest{Candidate: Candidate{Token: token, Description: current()}, CSR: csr}
 	noError(t, client.Call(ctx(t), h.addr, pathJoin, in, &a))
 	noError(t, client.Call(ctx(t), h.addr, pathJoin, in, &b))
 	if a.NodeID != b.NodeID || h.nodes() != 2 {
@@ -368,7 +369,7 @@ func TestNodeThatNeverStartedIsRemoved(t *testing.T) {
 func TestRemovedNodeIsRefused(t *testing.T) {
 	t.Parallel()
 	h := newCluster(t)
-	j, err := Join(ctx(t), h.addr, parse(t, h.cluster().JoinTokens.Worker), Candidate{})
+	j, err := Join(ctx(t), h.addr, parse(t, h.cluster().JoinTokens.Worker), Candidate{Description: current()})
 	noError(t, err)
 	k, err := certs.Create(t.TempDir(), j.KeyPEM, j.CertPEM, j.RootPEM)
 	noError(t, err)

@@ -38,12 +38,12 @@ func TestManagersDoNotGetPortsOfServices(t *testing.T) {
 		}
 	}
 	tokens := h.cluster().JoinTokens
-	_, err := Join(ctx(t), h.addr, parse(t, tokens.Manager), Candidate{Addr: taken})
+	_, err := Join(ctx(t), h.addr, parse(t, tokens.Manager), Candidate{Description: current(), Addr: taken})
 	refused("join as a manager", err)
 	if h.nodes() != 1 {
 		t.Errorf("there are %d nodes, want one", h.nodes())
 	}
-	_, err = Join(ctx(t), h.addr, parse(t, tokens.Worker), Candidate{Addr: taken}) // workers do not listen
+	_, err = Join(ctx(t), h.addr, parse(t, tokens.Worker), Candidate{Description: current(), Addr: taken}) // workers do not listen
 	noError(t, err)
 
 	j, err := Join(ctx(t), h.addr, parse(t, tokens.Manager), Candidate{Description: current(), Addr: free})

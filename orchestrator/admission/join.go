@@ -46,6 +46,10 @@ func (s *Server) join(ctx context.Context, in joinRequest) (any, error) {
 	}
 	n := newNode(id, role, in.Candidate, c.TLSInfo)
 	n.SetSource(rpc.RemoteAddr(ctx))
+	if err := n.CheckVersion(); err != nil {
+		s.cfg.Logger.Warn("join request rejected", "from", rpc.Source(ctx), "error", err)
+		return nil, err
+	}
 	if err := s.allowNew(n); err != nil {
 		return nil, err
 	}

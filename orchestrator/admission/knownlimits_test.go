@@ -52,7 +52,7 @@ func TestCallsOfKnownNodesAreLimited(t *testing.T) {
 	again := func() error {
 		anonymous := rpc.NewJoinClient(parsed)
 		defer anonymous.Close()
-		return anonymous.Call(ctx(t), h.addr, pathJoin, joinRequest{Candidate: Candidate{Token: token}, CSR: csr}, nil)
+		return anonymous.Call(ctx(t), h.addr, pathJoin, joinRequest{Candidate: Candidate{Token: token, Description: current()}, CSR: csr}, nil)
 	}
 	noError(t, again())
 	for what, call := range map[string]func() error{

@@ -56,7 +56,7 @@ func (s *Server) leave(ctx context.Context, in leaveRequest) (any, error) {
 	return nil, s.cfg.Raft.Remove(ctx, id)
 }
 
-// isClone reports whether a caller is known as the clone of a node. One with an earlier version of meshd does not know that itself.
+// isClone reports whether a caller is known as the clone of a node. It may not know that itself yet.
 func (s *Server) isClone(id string, from netip.Addr) (is bool) {
 	s.cfg.Store.View(func(v *store.View) {
 		n, c := v.Node(id), v.Conditions(id)

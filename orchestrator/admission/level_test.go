@@ -1,18 +1,31 @@
 package admission
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
-func TestOldNodesJoinOnlyAsWorkers(t *testing.T) {
+func TestWhichReleasesJoin(t *testing.T) {
 	t.Parallel()
 	h := newCluster(t)
 	tokens := h.cluster().JoinTokens
-	if _, err := Join(ctx(t), h.addr, parse(t, tokens.Manager), Candidate{}); !errdefs.IsFailedPrecondition(err) || h.nodes() != 1 {
-		t.Errorf("got %v and %d nodes, want a refusal and 1", err, h.nodes())
+	for _, c := range []struct{ token, capability, version, refusal string }{
+		{tokens.Worker, "", "", "too old (version unknown)"},
+		{tokens.Worker, "4", "0.0.0~1", "too old (version 0.0.0~1)"},
+		{tokens.Manager, "4", "0.7.0", "cannot become a manager"},
+		{tokens.Worker, "4", "0.7.0", ""},
+	} {
+		var candidate Candidate
+		candidate.Description.Engine.Labels = map[string]string{label.Capability: c.capability, label.Version: c.version}
+		_, err := Join(ctx(t), h.addr, parse(t, c.token), candidate)
+		if c.refusal == "" {
+			noError(t, err)
+		} else if !errdefs.IsFailedPrecondition(err) || !strings.Contains(err.Error(), c.refusal) || h.nodes() != 1 {
+			t.Errorf("version %q: got %v and %d nodes, want %q and 1", c.version, err, h.nodes(), c.refusal)
+		}
 	}
-	_, err := Join(ctx(t), h.addr, parse(t, tokens.Worker), Candidate{})
-	noError(t, err)
 }

@@ -107,7 +107,7 @@ func TestRejectedJoinsAreLimited(t *testing.T) {
 		t.Errorf("%d lines in the log", lines)
 	}
 	// A machine with a valid token and the same source address.
-	_, err = Join(ctx(t), addr, parse(t, h.cluster().JoinTokens.Worker), Candidate{})
+	_, err = Join(ctx(t), addr, parse(t, h.cluster().JoinTokens.Worker), Candidate{Description: current()})
 	noError(t, err)
 }
 
@@ -120,7 +120,8 @@ func TestNewNodesAreLimited(t *testing.T) {
 	h.server.joinLimit.SetLimit(0)
 	h.server.joinLimit.AllowN(time.Now(), joinBytesBurst-room*size-size/2)
 	token := parse(t, h.cluster().JoinTokens.Worker)
-	large := Candidate{Description: swarm.NodeDescription{Engine: swarm.EngineDescription{Labels: map[string]string{"text": strings.Repeat("x", size)}}}}
+	large := Candidate{Description: current()}
+	large.Description.Engine.Labels["text"] = strings.Repeat("x", size)
 	for range room {
 		_, err := Join(ctx(t), h.addr, token, large)
 		noError(t, err)
@@ -168,7 +169,7 @@ func TestTokenRotatedOnOtherManager(t *testing.T) {
 	}
 	old := parse(t, h.cluster().JoinTokens.Worker)
 	raft.before.Store(&commit)
-	_, err = Join(ctx(t), addr, parse(t, rotated.JoinTokens.Worker), Candidate{})
+	_, err = Join(ctx(t), addr, parse(t, rotated.JoinTokens.Worker), Candidate{Description: current()})
 	noError(t, err)
 	if _, err := Join(ctx(t), addr, old, Candidate{}); !errdefs.IsPermissionDenied(err) {
 		t.Errorf("the old token: %v", err)

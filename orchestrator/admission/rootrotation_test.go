@@ -173,7 +173,7 @@ func TestExpiredCertificateIsRenewed(t *testing.T) {
 	t.Parallel()
 	h := newCluster(t)
 	c := h.cluster()
-	j, err := Join(ctx(t), h.addr, parse(t, c.JoinTokens.Worker), Candidate{})
+	j, err := Join(ctx(t), h.addr, parse(t, c.JoinTokens.Worker), Candidate{Description: current()})
 	noError(t, err)
 	ca, err := certs.ParseCA(c.RootCert, c.RootKey)
 	noError(t, err)

@@ -118,7 +118,7 @@ func (a *Agent) Attach(ctx context.Context, req protocol.AttachRequest) (plan At
 	}()
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.ReadyTimeout)
 	defer cancel()
-	req.Local = true
+	flagAttachFor07(&req)
 	if err := a.cfg.Client.Call(ctx, addr, protocol.PathAttach, req, &plan.AttachReply); err != nil {
 		return plan, err
 	}
@@ -138,9 +138,6 @@ func (a *Agent) Attach(ctx context.Context, req protocol.AttachRequest) (plan At
 			return plan, rpc.Errorf(errdefs.ErrUnavailable, "%s", a.notReady(to.Name, err))
 		}
 		n, _, _ := a.cluster.network(to.ID)
-		if e, _ := endpointOf(n, plan.TaskID); len(req.Labels) > 0 && e.Workload == nil {
-			return plan, rpc.Errorf(errdefs.ErrFailedPrecondition, "network policy needs a newer meshd on all managers")
-		}
 		if n.Ingress {
 			for _, s := range n.Subnets {
 				plan.Resolvers = append(plan.Resolvers, s.Gateway)

@@ -62,8 +62,7 @@ func TestMissedChange(t *testing.T) {
 	}
 }
 
-// A new session keeps the node list only if the manager sets NodesKept. A manager of an earlier version sends no digest,
-// and the previous digest must then be discarded.
+// A new session keeps the node list only if the manager sets NodesKept. A list without a digest discards the previous digest.
 func TestNodesOutliveSessions(t *testing.T) {
 	c := newClusterView(nil, 0)
 	full := &protocol.Tasks{Full: true}

@@ -21,7 +21,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
-// volumesRetry is the delay between attempts to report the volumes. They fail as long as a manager has an earlier version.
+// volumesRetry is the delay between attempts to report the volumes.
 var volumesRetry = tick.Backoff{Min: time.Second, Max: 15 * time.Second, Jitter: true}
 
 const (
@@ -88,7 +88,7 @@ func (a *Agent) runVolumeReporter(ctx context.Context, addr string) error {
 			attempts = 0
 		}
 		for _, name := range reply.Unmarked {
-			if a.cfg.Volumes.Mark(ctx, name) != "" {
+			if a.cfg.Volumes != nil && a.cfg.Volumes.Mark(ctx, name) != "" {
 				retry = time.After(volumesRetry.Min)
 			}
 		}
@@ -127,18 +127,14 @@ func (a *Agent) reportVolumes(ctx context.Context, addr string) (reply protocol.
 		})
 	})
 	a.addHistory(&report)
-	if err = a.cfg.Client.Call(ctx, addr, protocol.PathVolumes, report, &reply); err == nil || recordsNoVolumes(err) {
+	err = a.cfg.Client.Call(ctx, addr, protocol.PathVolumes, report, &reply)
+	if err == nil {
 		a.applyStamps(ctx, report, reply)
 		a.inventory.withRemoved(func(removed map[string]bool) {
 			maps.DeleteFunc(removed, func(name string, gone bool) bool { return gone && done[name] })
 		})
 	}
 	return reply, changed, err
-}
-
-// recordsNoVolumes reports whether a report has failed because the cluster is at its first level.
-func recordsNoVolumes(err error) bool {
-	return errdefs.IsNotImplemented(err) || errdefs.IsFailedPrecondition(err)
 }
 
 // reportNow sends a report for a user who waits.
@@ -151,18 +147,12 @@ func (a *Agent) reportNow(ctx context.Context, timeout time.Duration) (protocol.
 		return protocol.VolumeReply{}, errNoManager
 	}
 	reply, _, err := a.reportVolumes(ctx, addr)
-	if recordsNoVolumes(err) {
-		return protocol.VolumeReply{Protects: true}, nil
-	}
 	return reply, err
 }
 
 // ProtectedVolumes asks a manager which volumes a prune must spare.
 func (a *Agent) ProtectedVolumes(ctx context.Context) ([]string, error) {
 	reply, err := a.reportNow(ctx, pruneTimeout)
-	if err == nil && !reply.Protects {
-		err = errors.New("the manager of this node has an earlier version")
-	}
 	return reply.Protected, err
 }
 

@@ -169,12 +169,8 @@ func (w *worker) claimServer(ctx context.Context, d Database, running bool) (rep
 	if addr := w.agent.managers.current(); addr != "" {
 		err = w.agent.call(ctx, addr, protocol.PathServers, claim, &reply)
 	}
-	switch {
-	case err == nil:
-	case !errdefs.IsNotImplemented(err):
+	if err != nil {
 		return reply, errdefs.ErrUnavailable.WithMessage("cannot ask a manager who uses the shared storage: " + err.Error())
-	case d.Name != "" && !running:
-		w.agent.log.Warn("manager too old to rule out a second server on another node", "task", w.id)
 	}
 	return reply, nil
 }

@@ -187,9 +187,9 @@ func (a *Agent) sessionRequest(ctx context.Context) protocol.SessionRequest {
 	}
 	r := protocol.SessionRequest{
 		Description: a.describe(ctx), DataAddr: a.cfg.DataAddr, Direct: a.cfg.Direct, Stopping: a.stopping.Load(),
-		MaxMessage: rpc.MaxMessage, Parts: true, Files: true, NodesDigest: a.cluster.knownNodes(),
-		Resumed: a.cfg.Resumed && !a.accepted.Load(), Moved: a.MayBeClone(),
+		NodesDigest: a.cluster.knownNodes(), Resumed: a.cfg.Resumed && !a.accepted.Load(), Moved: a.MayBeClone(),
 	}
+	flagSessionFor07(&r)
 	if a.cfg.Keys != nil {
 		r.Keys = a.cfg.Keys()
 	}

@@ -42,7 +42,7 @@ func TestOneWriter(t *testing.T) {
 		waits   bool
 	}{
 		{"the predecessor stops", swarm.TaskStateShutdown, writer("new", "db", 1, true), false, true},
-		{"a manager of an earlier version", swarm.TaskStateShutdown, writer("new", "db", 1, false), false, true},
+		{"it stops, and the volume is for all replicas", swarm.TaskStateShutdown, writer("new", "db", 1, false), false, true},
 		{"start-first", swarm.TaskStateRunning, writer("new", "db", 1, true), false, true},
 		{"the service was removed and created again", unassigned, writer("new", "db", 1, true), false, true},
 		{"the service has a new name", swarm.TaskStateRemove, writer("new", "postgres", 1, true), false, true},
@@ -134,6 +134,32 @@ func TestTaskWaitsForItsData(t *testing.T) {
 		g.Add(1)
 	}
 	r.waitForState("db", swarm.TaskStateRunning)
+}
+
+// marker is an agent.Volumes that notes whether the container of task db ran when its volume was marked.
+type marker struct {
+	gate
+	rig    *rig
+	states chan agent.ContainerState
+}
+
+func (m *marker) Mark(context.Context, string) mark.Mark {
+	m.states <- m.rig.engine.State("db")
+	return "A"
+}
+
+// A volume that was recorded before level 3 has no mark.
+func TestVolumeIsMarkedBeforeTheStart(t *testing.T) {
+	r, db := newRig(t), writer("db", "db", 1, true)
+	m := &marker{rig: r, states: make(chan agent.ContainerState, 10)}
+	m.Store(2)
+	r.cfg.Volumes, db.Volumes = m, []protocol.TaskVolume{{Name: "data", Writes: true, Expected: true, Required: true}}
+	r.start()
+	r.send(full(db))
+	r.waitForState("db", swarm.TaskStateRunning)
+	if len(m.states) == 0 || <-m.states == agent.ContainerRunning {
+		t.Error("the task has started on a volume without a mark")
+	}
 }
 
 func TestPrunedSuccessorIsCreatedAgain(t *testing.T) {

@@ -18,7 +18,9 @@ type outbox struct {
 
 // AppendEntries implements raft.Transport. A leader whose disk hangs sends nothing, so that the others elect a new one. Raft cannot step
 // down by itself then: its main loop waits for the disk, and heartbeats come from other goroutines.
-func (t outbox) AppendEntries(id raft.ServerID, to raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+func (t outbox) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
+) error {
 	if t.node.sidelined() {
 		return errSidelined
 	}

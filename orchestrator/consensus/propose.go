@@ -224,8 +224,8 @@ func (n *Node) apply(ctx context.Context, in proposeRequest) (outcome, error) {
 	return o, nil
 }
 
-// appendEntry appends an entry in the term of s, and waits until it is applied. It rejects an entry that cannot be decoded, because that would
-// halt every replica.
+// appendEntry appends an entry in the term of s, and waits until it is applied. It rejects an entry that cannot be decoded, because
+// that would halt every replica.
 func (n *Node) appendEntry(ctx context.Context, s *sequencer, entry []byte) (outcome, error) {
 	forget, err := n.fsm.propose(entry)
 	if err != nil {

@@ -32,7 +32,7 @@ type Query struct {
 	Sleeping bool `json:",omitempty"`
 	// Revision is the commit that began this sleep. A node that lags may still hold connections for an earlier one, and then let them pass.
 	Revision uint64 `json:",omitempty"`
-	// Review asks whether the node's tasks of unused services are fit to sleep. Sleeping implies it, since earlier leaders do not set it.
+	// Review asks whether the node's tasks of unused services are fit to sleep.
 	Review bool `json:",omitempty"`
 	// OnlyLoad lets the node leave out the services for which it has neither load nor a task, which are most in a large cluster.
 	OnlyLoad bool `json:",omitempty"`

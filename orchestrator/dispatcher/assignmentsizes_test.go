@@ -13,7 +13,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // The specs of a node's tasks may be larger than a message.
@@ -46,7 +45,7 @@ func TestTasksWithLargeSpecs(t *testing.T) {
 	const all = tasks + services*some
 	listed, complete := map[string]bool{}, map[string]bool{}
 	messages, full := 0, 0
-	err := n.session(protocol.SessionRequest{MaxMessage: rpc.MaxMessage, Parts: true}, func(m protocol.Message) bool {
+	err := n.session(protocol.SessionRequest{}, func(m protocol.Message) bool {
 		if m.Tasks == nil {
 			return true
 		}

@@ -295,33 +295,30 @@ func TestAttachToNodeLocalNetwork(t *testing.T) {
 		tx.Create(dispatchertest.LocalNetwork("closed", false))
 	})
 	ctx := context.Background()
-	to := func(able bool, targets ...string) protocol.AttachRequest {
-		out := protocol.AttachRequest{Local: able}
+	to := func(targets ...string) protocol.AttachRequest {
+		var out protocol.AttachRequest
 		for _, target := range targets {
 			out.Networks = append(out.Networks, protocol.AttachTo{Target: target})
 		}
 		return out
 	}
-	reply, err := d.attach(ctx, "n1", to(true, "lan-net"))
+	reply, err := d.attach(ctx, "n1", to("lan-net"))
 	if err != nil || len(reply.Local) != 1 || len(reply.Networks) != 0 || reply.TaskID != "" {
 		t.Fatalf("reply: %+v, %v", reply, err)
 	}
 	if got := reply.Local[0]; got.Target != "lan-net" || got.Network.ID != "lan" || got.Network.Local.ConfigFrom.Network != "cfg" || got.Network.Local.DriverConfiguration.Name != "macvlan" {
 		t.Errorf("network: %+v", got)
 	}
-	if _, err := d.attach(ctx, "n1", to(true, "closed")); !errdefs.IsPermissionDenied(err) {
+	if _, err := d.attach(ctx, "n1", to("closed")); !errdefs.IsPermissionDenied(err) {
 		t.Errorf("not attachable: %v", err)
 	}
-	if _, err := d.attach(ctx, "n1", to(false, "lan")); !errdefs.IsNotImplemented(err) || !strings.Contains(err.Error(), "upgrade") {
-		t.Errorf("node of an earlier version: %v", err)
-	}
-	if reply, err := d.attach(ctx, "left", to(true, "lan-net")); !errdefs.IsUnavailable(err) || len(reply.Local) > 0 {
+	if reply, err := d.attach(ctx, "left", to("lan-net")); !errdefs.IsUnavailable(err) || len(reply.Local) > 0 {
 		t.Errorf("a node that has left: %+v, %v", reply, err)
 	}
 	if left := w.attachments("n1"); len(left) != 0 {
 		t.Errorf("%d attachments are stored", len(left))
 	}
-	if reply, err = d.attach(ctx, "n1", to(true, "lan", "att")); err != nil || len(reply.Local) != 1 || len(reply.Networks) != 2 || reply.Networks[1].ID != "att" {
+	if reply, err = d.attach(ctx, "n1", to("lan", "att")); err != nil || len(reply.Local) != 1 || len(reply.Networks) != 2 || reply.Networks[1].ID != "att" {
 		t.Errorf("together with an overlay network: %+v, %v", reply, err)
 	}
 }

@@ -38,8 +38,6 @@ type changeSet struct {
 	floating bool
 	// devices says that a device or their gateway changed, and credentials that one was removed, on which a device may depend.
 	devices, credentials bool
-	// level says that the level of the cluster changed, on which the options of networks depend.
-	level bool
 	// policy says that network policy may have changed or access was taken away, and restricted that the restricted ranges have.
 	policy, restricted bool
 	// sleep says that a service falls asleep or wakes, or that a task serves for which clients may be waiting.
@@ -174,7 +172,7 @@ func (c *changeSet) markFeed(f *feed, index uint64, now time.Time, onMesh func(s
 			services[id] = true
 		}
 	}
-	if len(tasks)+len(services) > 0 || c.networkObjects[f.id] || c.level || f.mesh && (c.http || c.restricted || c.floating || c.devices) {
+	if len(tasks)+len(services) > 0 || c.networkObjects[f.id] || f.mesh && (c.http || c.restricted || c.floating || c.devices) {
 		c.staleFeeds[f.id] = true
 		f.mark(index, now, tasks, services)
 	}

@@ -26,14 +26,7 @@ func TestEgress(t *testing.T) {
 		t.Errorf("the start has waited for %v (%v), want the gateway too", reply.Late, err)
 	}
 	var f *feed
-	w.Store.View(func(v *store.View) {
-		f = newFeed(v, v.Ingress(), v.Index())
-		old := newSession("n1", v.Index(), nil)
-		old.cannotRoute.Store(true)
-		if got := old.assignment(v, v.Task("d1")).Task.DesiredState; got != swarm.TaskStateShutdown {
-			t.Errorf("an earlier version is told %s, want shutdown", got)
-		}
-	})
+	w.Store.View(func(v *store.View) { f = newFeed(v, v.Ingress(), v.Index()) })
 	w.Change(func(tx *store.Tx) { tx.Remove(tx.Service("db")) })
 	w.Store.View(func(v *store.View) { f.refreshTask(v, v.Ingress(), "d1") })
 	if got := f.current.endpoints["d1"].Egress; got != "n3" {

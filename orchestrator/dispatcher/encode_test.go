@@ -145,25 +145,24 @@ func TestLargeFilesAreSent(t *testing.T) {
 		}
 	})
 	n := w.serveNode(Config{}, "n2")
-	for _, wantApart := range []int{2 * 416 << 10, 0} {
-		var set []protocol.Assignment
-		files, apart := protocol.Files{}, 0
-		err := n.session(protocol.SessionRequest{MaxMessage: rpc.MaxMessage, Parts: true, Files: wantApart > 0}, func(m protocol.Message) bool {
-			if files.Receive(m); m.File != nil {
-				apart += len(m.File.Data)
-			} else if m.Tasks != nil {
-				set = m.Tasks.Set
-			}
-			return m.Tasks == nil
-		})
-		if err = errors.Join(err, protocol.Complete(set)); err != nil || apart != wantApart || len(set) != 4 || len(files) > 0 {
-			t.Fatalf("%d of 4 tasks, %d of %d bytes in messages of their own, %d files left: %v", len(set), apart, wantApart, len(files), err)
+	const wantApart = 2 * 416 << 10
+	var set []protocol.Assignment
+	files, apart := protocol.Files{}, 0
+	err := n.session(protocol.SessionRequest{}, func(m protocol.Message) bool {
+		if files.Receive(m); m.File != nil {
+			apart += len(m.File.Data)
+		} else if m.Tasks != nil {
+			set = m.Tasks.Set
 		}
-		for _, a := range set {
-			for i := range want {
-				if !bytes.Equal(slices.Concat(a.Secrets[i].Spec.Data, a.Configs[i].Spec.Data), want[i]) {
-					t.Errorf("%d bytes apart: task %s has wrong data in secret or config %d", apart, a.Task.ID, i)
-				}
+		return m.Tasks == nil
+	})
+	if err = errors.Join(err, protocol.Complete(set)); err != nil || apart != wantApart || len(set) != 4 || len(files) > 0 {
+		t.Fatalf("%d of 4 tasks, %d of %d bytes in messages of their own, %d files left: %v", len(set), apart, wantApart, len(files), err)
+	}
+	for _, a := range set {
+		for i := range want {
+			if !bytes.Equal(slices.Concat(a.Secrets[i].Spec.Data, a.Configs[i].Spec.Data), want[i]) {
+				t.Errorf("%d bytes apart: task %s has wrong data in secret or config %d", apart, a.Task.ID, i)
 			}
 		}
 	}

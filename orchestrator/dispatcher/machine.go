@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -37,11 +36,6 @@ func (d *Dispatcher) checkMachine(ctx context.Context, node string, req protocol
 	}
 	if !req.Moved && n.DataAddr == req.DataAddr && (!from.IsValid() || from == n.Source || from == n.DataAddr) {
 		return nil
-	}
-	// A snapshot from before an upgrade has an agent that never gives up. It would get in whenever the node restarts.
-	older := store.Supports(&n.Description, feature.Compose) && !store.Supports(&req.Description, feature.Compose)
-	if older && n.DataAddr.IsValid() && n.DataAddr != req.DataAddr {
-		return d.rejectClone(ctx, n, from)
 	}
 	d.liveness.Heartbeat(node)
 	timeout := holderTimeout

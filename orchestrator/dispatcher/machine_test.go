@@ -9,7 +9,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -17,15 +16,13 @@ import (
 func TestCheckMachine(t *testing.T) {
 	w := newTestCluster(t)
 	home, other := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
-	var current swarm.NodeDescription
-	current.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.Compose)}
 	w.Change(func(tx *store.Tx) {
 		for _, state := range []swarm.NodeState{swarm.NodeStateReady, swarm.NodeStateDown} {
-			tx.Create(&store.Node{DataAddr: home, Node: swarm.Node{ID: string(state), Description: current, Status: swarm.NodeStatus{State: state}}})
+			tx.Create(&store.Node{DataAddr: home, Node: swarm.Node{ID: string(state), Status: swarm.NodeStatus{State: state}}})
 		}
 	})
-	same := protocol.SessionRequest{Description: current, DataAddr: home}
-	moved := protocol.SessionRequest{Description: current, DataAddr: other, Moved: true}
+	same := protocol.SessionRequest{DataAddr: home}
+	moved := protocol.SessionRequest{DataAddr: other, Moved: true}
 	booted := moved
 	booted.Resumed = true
 	for name, c := range map[string]struct {
@@ -41,7 +38,6 @@ func TestCheckMachine(t *testing.T) {
 		"a clone behind NAT":        {"ready", same, other, true, rpc.ErrClone},
 		"a reboot within the lease": {"ready", booted, other, false, nil},
 		"after the lease":           {"down", booted, other, false, nil},
-		"from before an upgrade":    {"down", protocol.SessionRequest{DataAddr: other}, other, false, rpc.ErrClone},
 	} {
 		cfg := Config{
 			Responds:    func(context.Context, string) bool { return c.responds },

@@ -11,7 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-func TestNodesGetOptionsWhenTheLevelRises(t *testing.T) {
+func TestNodesGetOptions(t *testing.T) {
 	w, want := newTestCluster(t), map[string]string{protocol.OptionMTU: "1400"}
 	w.Change(func(tx *store.Tx) {
 		n := *tx.Network(dispatchertest.UserNet)
@@ -20,18 +20,10 @@ func TestNodesGetOptionsWhenTheLevelRises(t *testing.T) {
 		tx.Update(&n)
 	})
 	w.Add(dispatchertest.Task("d1", "db", "n2", 13, swarm.TaskStateRunning))
-	r, raised := newReplica(), false
+	r := newReplica()
 	err := w.serveNode(Config{}, "n2").session(protocol.SessionRequest{}, func(m protocol.Message) bool {
 		r.apply(t, &m)
-		n, known := r.networks[dispatchertest.UserNet]
-		if known && !raised {
-			if len(n.Options) > 0 {
-				t.Errorf("got %v at the first level, want no options", n.Options)
-			}
-			w.enablePolicy()
-			raised = true
-		}
-		return !maps.Equal(n.Options, want)
+		return !maps.Equal(r.networks[dispatchertest.UserNet].Options, want)
 	})
 	if err != nil {
 		t.Fatalf("got %v, want %v: %v", r.networks[dispatchertest.UserNet].Options, want, err)

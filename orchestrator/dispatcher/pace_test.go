@@ -191,7 +191,7 @@ func TestSessionLimit(t *testing.T) {
 	codes := make(chan int, calls)
 	for range calls {
 		go func() {
-			code, _ := call(t, d.handleSession, "n1", protocol.SessionRequest{})
+			code, _ := call(t, d.handleSession, "n1", protocol.SessionRequest{Description: current(swarm.NodeDescription{})})
 			codes <- code
 		}()
 	}

@@ -65,8 +65,7 @@ func (p *policyTracker) observe(v *store.View, commit store.Commit, c *changeSet
 		case *store.Cluster:
 			if old, next := versions[*store.Cluster](e); old != nil && next != nil {
 				observeDefaults(v, old, next, stale)
-				c.level = old.Level != next.Level
-				c.restricted = c.level || labelChanged(old, next, label.Restricted)
+				c.restricted = labelChanged(old, next, label.Restricted)
 			}
 		}
 	}
@@ -146,12 +145,10 @@ func networkDefault(n *store.Network) map[string]string {
 }
 
 func observeDefaults(v *store.View, old, next *store.Cluster, stale map[key]bool) {
-	if old.Level == next.Level && maps.Equal(old.Spec.Labels, next.Spec.Labels) {
+	if maps.Equal(old.Spec.Labels, next.Spec.Labels) {
 		return
 	}
-	markSubjects(v, stale, func(s netpolicy.Subject) bool {
-		return old.Level != next.Level && s.Closed(v) || labelChanged(old, next, label.PolicyOfStack+s.Stack)
-	})
+	markSubjects(v, stale, func(s netpolicy.Subject) bool { return labelChanged(old, next, label.PolicyOfStack+s.Stack) })
 }
 
 func labelChanged(old, next *store.Cluster, l string) bool {

@@ -29,12 +29,11 @@ const silentPeriods = 3
 type policyAcks map[string]policyAck
 
 type policyAck struct {
+	ack07
 	// Behind has the IDs of the networks whose current policies the node has not acknowledged.
 	Behind      map[string]bool `json:",omitempty"`
 	Error       string          `json:",omitempty"`
 	ProxyBehind bool            `json:",omitempty"`
-	// Revocations says that Behind covers them. With earlier managers, it covers only policy.
-	Revocations bool `json:",omitempty"`
 	// Age is the time since the last acknowledgement.
 	Age time.Duration
 }
@@ -43,7 +42,7 @@ func (s *session) policyAck(v *store.View, ack protocol.Ack, age time.Duration) 
 	networks := s.neededNetworks(v)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := policyAck{Error: ack.PolicyError, ProxyBehind: ack.ProxyBehind, Revocations: true, Age: age}
+	out := policyAck{Error: ack.PolicyError, ProxyBehind: ack.ProxyBehind, Age: age, ack07: covering}
 	for _, n := range networks {
 		due := max(s.openedAt, s.policyAt[n.ID], s.resetAt)
 		if n.Spec.Ingress {

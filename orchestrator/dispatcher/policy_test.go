@@ -21,12 +21,9 @@ import (
 
 type labels = map[string]string
 
-// enablePolicy raises the level of the cluster, and lets some nodes enforce policy.
+// enablePolicy lets some nodes enforce policy.
 func (w *testCluster) enablePolicy(nodes ...string) {
 	w.Change(func(tx *store.Tx) {
-		c := *tx.Cluster()
-		c.Level = store.LevelKinds
-		tx.Update(&c)
 		for _, id := range nodes {
 			n := *tx.Node(id)
 			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.NetworkPolicy)}
@@ -163,7 +160,6 @@ func TestPoliciesConverge(t *testing.T) {
 
 func TestNodesWithoutFilterShutTasksDown(t *testing.T) {
 	w := newTestCluster(t)
-	w.enablePolicy()
 	w.Add(dispatchertest.Task("d1", "db", "n2", 13, swarm.TaskStateRunning))
 	w.Add(dispatchertest.Task("w1", "web", "n2", 14, swarm.TaskStateRunning))
 	w.labelService("db", labels{label.AllowFrom: "web"})

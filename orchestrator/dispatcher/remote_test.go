@@ -66,7 +66,7 @@ func TestRemoteCalls(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	req := protocol.SessionRequest{DataAddr: netip.MustParseAddr("::ffff:192.0.2.2")}
-	req.Description.Hostname = "two"
+	req.Description = current(swarm.NodeDescription{Hostname: "two"})
 	stream, err := client.Open(ctx, addr, protocol.PathSession, req)
 	if err != nil {
 		t.Fatal(err)

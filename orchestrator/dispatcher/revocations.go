@@ -154,8 +154,6 @@ func (d *Dispatcher) confirm(ctx context.Context, open []*Revocation) {
 				missing[n.ID] = protocol.MissingNode{ID: n.ID, Hostname: n.Hostname(), Reason: protocol.NodeUpdating}
 			case allWait[i] || c.acks[n.ID].ProxyBehind:
 				missing[n.ID] = protocol.MissingNode{ID: n.ID, Hostname: n.Hostname(), Reason: protocol.NodePending}
-			case !c.acks[n.ID].Revocations:
-				missing[n.ID] = protocol.MissingNode{ID: n.ID, Hostname: n.Hostname(), Reason: protocol.NodeUnconfirmed}
 			}
 			for _, network := range append([]string{c.ingress}, r.Networks...) {
 				c.judge(n, network, missing)

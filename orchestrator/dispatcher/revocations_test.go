@@ -1,7 +1,6 @@
 package dispatcher
 
 import (
-	"context"
 	"path/filepath"
 	"strconv"
 	"sync/atomic"
@@ -89,30 +88,6 @@ func TestOldRevocationsCostLittle(t *testing.T) {
 		}
 		if open, _ := d.Revocations(t.Context()); len(open) != maxRevocations || open[0].Names != nil {
 			t.Errorf("%d revocations, want %d with the oldest merged", len(open), maxRevocations)
-		}
-	})
-}
-
-// olderManager is an rpc.Caller that reaches a manager whose acknowledgements cover only policy.
-type olderManager struct{}
-
-func (olderManager) Call(_ context.Context, _, _ string, _, out any) error {
-	if acks, ok := out.(*policyAcks); ok {
-		*acks = policyAcks{"n1": {}}
-	}
-	return nil
-}
-
-func TestOlderManagerConfirmsNoRevocation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newTestCluster(t)
-		w.start(Config{}) // makes n1 a manager
-		d := w.start(Config{Config: liveness.Config{
-			NodeID: "n2", Caller: olderManager{}, Leader: func() (string, string, bool) { return "n1", "n1:2377", false },
-		}})
-		r := &Revocation{Missing: []protocol.MissingNode{{ID: "n1"}}}
-		if d.confirm(t.Context(), []*Revocation{r}); len(r.Missing) != 1 || r.Missing[0].Reason != protocol.NodeUnconfirmed {
-			t.Errorf("missing are %v, want n1 as unconfirmed", r.Missing)
 		}
 	})
 }

@@ -38,8 +38,8 @@ type session struct {
 	// hurry gets a value beside wake if the change is more urgent than those that the session was woken for before.
 	hurry  chan struct{}
 	cancel context.CancelCauseFunc
-	// cannotFilter is set if the node cannot enforce network policy, and cannotRoute if it lacks feature.Routing.
-	cannotFilter, cannotRoute atomic.Bool
+	// cannotFilter is set if the node cannot enforce network policy.
+	cannotFilter atomic.Bool
 	// entry is set if devices may enter at the node, which then needs the networks of their stacks.
 	entry atomic.Bool
 
@@ -57,16 +57,9 @@ type session struct {
 
 	// The fields below are what the node was sent. Only the handler's goroutine uses them.
 
-	started bool
-	period  time.Duration // of heartbeats
-	tasks   map[string]sentTask
-	// maxMessage is the size of the largest message that the node accepts, in bytes. Zero means no
-	// limit.
-	maxMessage int
-	// acceptsParts and acceptsFiles are SessionRequest.Parts and Files.
-	acceptsParts, acceptsFiles bool
-	// fences is set if the node can run fenced tasks.
-	fences   bool
+	started  bool
+	period   time.Duration // of heartbeats
+	tasks    map[string]sentTask
 	networks map[string]subscription
 	// tasksOnNetwork has the number of the node's live tasks by network ID.
 	tasksOnNetwork map[string]int
@@ -288,11 +281,9 @@ func (s *session) send(to *rpc.Sender, m protocol.Message) error {
 		return to.Send(m)
 	}
 	s.common = commonParts{} // the node may stay connected for months
-	if s.acceptsFiles {
-		for _, part := range protocol.CutFiles(m.Tasks) {
-			if err := to.Send(protocol.Message{File: &part}); err != nil {
-				return err
-			}
+	for _, part := range protocol.CutFiles(m.Tasks) {
+		if err := to.Send(protocol.Message{File: &part}); err != nil {
+			return err
 		}
 	}
 	parts, err := common.encode(m)

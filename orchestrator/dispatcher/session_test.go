@@ -1,7 +1,9 @@
 package dispatcher
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -10,7 +12,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -242,7 +243,7 @@ func TestNodeShutdown(t *testing.T) {
 	d := w.start(Config{})
 	describe := func(stopping bool) {
 		t.Helper()
-		req := protocol.SessionRequest{Description: w.Node("n2").Description, Stopping: stopping}
+		req := protocol.SessionRequest{Description: current(w.Node("n2").Description), Stopping: stopping}
 		if err := d.submit(t.Context(), report{node: "n2", description: &req}); err != nil {
 			t.Fatal(err)
 		}
@@ -358,7 +359,8 @@ func TestReplacedSessionEndsAtOnce(t *testing.T) {
 		d := newTestCluster(t).start(Config{})
 		open := func() (w *blockedWriter, ended chan struct{}) {
 			w, ended = &blockedWriter{httptest.NewRecorder(), make(chan struct{}), make(chan struct{})}, make(chan struct{})
-			r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", strings.NewReader("{}"))
+			body, _ := json.Marshal(protocol.SessionRequest{Description: current(swarm.NodeDescription{})})
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", bytes.NewReader(body))
 			go func() {
 				defer close(ended)
 				d.handleSession(w, r.WithContext(rpc.WithPeer(r.Context(), certs.Identity{NodeID: "n1", Role: certs.RoleWorker})))

@@ -33,6 +33,9 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 		err = d.admit(r.Context(), node)
 	}
 	if err == nil {
+		err = d.checkVersion(r.Context(), node, req)
+	}
+	if err == nil {
 		err = d.checkMachine(r.Context(), node, req, remoteAddr(r))
 	}
 	if err != nil {
@@ -49,11 +52,8 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	defer d.closeSession(s)
 	d.liveness.Heartbeat(node)
 	sender := rpc.NewSender(w)
-	sender.Limit = min(max(req.MaxMessage, rpc.MinMaxMessage), rpc.MaxMessage)
-	s.maxMessage, s.acceptsParts, s.acceptsFiles, s.nodesDigest = sender.Limit, req.Parts, req.Files, req.NodesDigest
-	s.fences = store.Supports(&req.Description, feature.Leases)
+	s.nodesDigest = req.NodesDigest
 	s.cannotFilter.Store(!store.Supports(&req.Description, feature.NetworkPolicy))
-	s.cannotRoute.Store(!store.Supports(&req.Description, feature.Routing))
 	// Without this, a node that reads slowly and keeps opening sessions would fill the manager's
 	// memory with their first messages.
 	context.AfterFunc(ctx, sender.End)

@@ -8,12 +8,11 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/dispatcher/render"
-	"github.com/meshd/meshd/orchestrator/fence"
-	"github.com/meshd/meshd/orchestrator/label/egress"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -32,7 +31,7 @@ const (
 // into this message follows in the next ones.
 func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 	out := &protocol.Tasks{Full: !s.started, Index: v.Index()}
-	sizes, total := render.NewSizes(s.acceptsParts), 0
+	sizes, total := render.NewSizes(), 0
 	var deferred []string
 	for _, id := range s.byPriority(v, p.tasks) {
 		t, sent := v.Task(id), s.tasks[id]
@@ -46,32 +45,26 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 		next := sentTask{task: t, service: v.Service(t.ServiceID), unfiltered: s.unfiltered(v, t), volumes: awaitedVolumes(v, t)}
 		otherData := next.volumes != nil && !slices.Equal(sent.volumes, next.volumes)
 		if sent.task == nil || sent.incomplete || sent.unfiltered != next.unfiltered || otherData || !sent.same(t, next.service) {
-			// A node stops tasks that it runs and that are not in a full set. Nodes of the first
-			// release reject new tasks whose files follow later.
-			mayWait := !out.Full || !s.acceptsParts && t.Status.State == swarm.TaskStateAssigned
+			mayWait := !out.Full // a node stops the tasks that a full set does not name
 			if mayWait && sent.task == nil && len(deferred) > 0 {
 				deferred = append(deferred, id)
 				continue
 			}
 			a, size := sizes.Refer(s.assignment(v, t), t)
-			if s.maxMessage > 0 && size > s.maxMessage-messageOverhead { // created by an earlier version; the node rejects the task
+			if size > rpc.MaxMessage-messageOverhead { // stored before there were limits; the node rejects the task
 				a.Secrets, a.Configs = nil, nil
 				size = sizes.Of(a, t)
 			}
 			switch {
-			case s.maxMessage == 0 || len(out.Set) == 0 && (s.acceptsParts || !out.Full):
-			case s.acceptsParts && out.Full && total+size > maxFull:
+			case len(out.Set) == 0:
+			case out.Full && total+size > maxFull:
 				next.incomplete = true
 				out.Later, deferred = append(out.Later, id), append(deferred, id)
 			case mayWait && total+size > maxDelta:
 				deferred = append(deferred, id)
 				continue
-			case total+size > maxFull && len(a.Secrets)+len(a.Configs) > 0: // only for nodes of the first release
-				a.Secrets, a.Configs, next.incomplete = nil, nil, true
-				size = sizes.Of(a, t)
-				deferred = append(deferred, id)
 			}
-			if !next.incomplete || !s.acceptsParts {
+			if !next.incomplete {
 				total += size
 				sizes.AddReferable(a, t)
 				out.Set = append(out.Set, a)
@@ -93,23 +86,16 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 // assignment returns a task as this node gets it.
 func (s *session) assignment(v *store.View, t *store.Task) protocol.Assignment {
 	a := render.Assignment(v, t)
-	if tasklife.Before(t.DesiredState, swarm.TaskStateShutdown) && s.cannotRun(v, t) {
+	if tasklife.Before(t.DesiredState, swarm.TaskStateShutdown) && s.unfiltered(v, t) {
 		a.Task.DesiredState = swarm.TaskStateShutdown
 	}
 	return a
 }
 
-// cannotRun reports whether the node must shut a task down, so that another node gets the replacement. One that has come back with an
-// earlier version would run a fenced task without a lease, or one with a policy without a filter.
-func (s *session) cannotRun(v *store.View, t *store.Task) bool {
-	service := v.Service(t.ServiceID)
-	unfenced := !s.fences && (t.Fenced || service != nil && fence.Requested(render.Annotations(service, t).Labels))
-	return unfenced || s.unfiltered(v, t)
-}
-
-// unfiltered reports whether a task has a policy or an outgoing address that this node cannot enforce. Attachments are refused instead.
+// unfiltered reports whether a task has a policy that this node cannot enforce. The node must shut it down then, so that another node
+// gets the replacement. Attachments are refused instead.
 func (s *session) unfiltered(v *store.View, t *store.Task) bool {
-	return !t.Attached() && render.Live(t) && (s.cannotFilter.Load() && netpolicy.MustFilter(v, t) || s.cannotRoute.Load() && egress.Of(v, t) != "")
+	return !t.Attached() && render.Live(t) && s.cannotFilter.Load() && netpolicy.MustFilter(v, t)
 }
 
 // byPriority returns the tasks in the order in which they get space in a message. Those that have to stop come first, because a new task
@@ -118,7 +104,7 @@ func (s *session) byPriority(v *store.View, tasks map[string]bool) []string {
 	var stopping, others, running []string
 	for _, id := range slices.Sorted(maps.Keys(tasks)) {
 		switch t := v.Task(id); {
-		case t != nil && !tasklife.Ended(t) && (!tasklife.Wanted(t) || v.Service(t.ServiceID) == nil && !t.Attached() || s.cannotRun(v, t)):
+		case t != nil && !tasklife.Ended(t) && (!tasklife.Wanted(t) || v.Service(t.ServiceID) == nil && !t.Attached() || s.unfiltered(v, t)):
 			stopping = append(stopping, id)
 		case t != nil && t.Status.State == swarm.TaskStateRunning:
 			running = append(running, id)
@@ -154,7 +140,7 @@ func (s *session) countNetworks(t *store.Task, sign int) {
 type sentTask struct {
 	task    *store.Task
 	service *store.Service
-	// incomplete says that the assignment, or only its secrets and configs, still has to be sent.
+	// incomplete says that the assignment still has to be sent.
 	incomplete bool
 	// unfiltered is the result of session.unfiltered.
 	unfiltered bool

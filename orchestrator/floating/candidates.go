@@ -9,7 +9,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
 )
@@ -35,8 +34,6 @@ func (j Judge) Excluded(n *store.Node) string {
 	switch i := placement.Unsatisfied(j.constraints, n); {
 	case i >= 0:
 		return "it does not satisfy " + j.constraints[i].String()
-	case !n.Supports(feature.Routing):
-		return "its meshd is too old"
 	case n.Stopping:
 		return "it was shut down"
 	case n.Spec.Availability == swarm.NodeAvailabilityDrain:

@@ -11,7 +11,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -155,7 +154,7 @@ func (r *round) withClaim(a store.Address) *store.Address {
 func (r *round) surveyed(a *store.Address) bool {
 	waiting := slices.ContainsFunc(r.Nodes(), func(n *store.Node) bool {
 		_, reported := StatusOf(r.View, a, n.ID)
-		return !reported && n.Status.State == swarm.NodeStateReady && n.Supports(feature.Routing)
+		return !reported && n.Status.State == swarm.NodeStateReady
 	})
 	return InUse(r.View, a) == "" && (!waiting || r.expired("survey "+a.ID, surveyTime))
 }

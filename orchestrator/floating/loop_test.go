@@ -15,7 +15,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/overlay/floating"
@@ -33,12 +32,12 @@ func simulate(t *testing.T, nodes int, test func(cluster)) {
 		s, p := storetest.New()
 		c := cluster{t, s, p}
 		c.do(func(tx *store.Tx) {
-			tx.Create(&store.Cluster{Level: store.LevelKinds})
+			tx.Create(&store.Cluster{Level: store.Capability})
 			tx.Create(&store.Network{Network: swarm.Network{ID: "ingress", Spec: swarm.NetworkSpec{Ingress: true}}})
 			for i := range nodes {
 				n := &store.Node{}
 				n.ID, n.Status.State = fmt.Sprint("n", i+1), swarm.NodeStateReady
-				n.Description.Hostname, n.Description.Engine.Plugins = n.ID, []swarm.PluginDescription{store.Plugin(feature.Routing)}
+				n.Description.Hostname = n.ID
 				tx.Create(n)
 			}
 		})
@@ -116,7 +115,6 @@ func TestCandidates(t *testing.T) {
 		"paused":   {func(n *store.Node) { n.Spec.Availability = swarm.NodeAvailabilityPause }, "[n2 n3]", "[n2 n3]"},
 		"drained":  {drain, "[n2 n3]", "[n3]"},
 		"stopping": {func(n *store.Node) { n.Stopping = true }, "[n2 n3]", "[n3]"},
-		"old":      {func(n *store.Node) { n.Description.Engine.Plugins = nil }, "[n2 n3]", "[n3]"},
 		"label":    {func(n *store.Node) { n.Spec.Labels = map[string]string{"edge": "no"} }, "[n2 n3]", "[n3]"},
 	} {
 		simulate(t, 3, func(c cluster) {

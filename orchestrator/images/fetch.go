@@ -109,7 +109,7 @@ func (f *fetch) run(ctx context.Context, log *slog.Logger) error {
 }
 
 func (f *fetch) loadMissing(ctx context.Context) error {
-	// The plain platform comes first: all receivers share its export, and older senders offer no other than the one asked for.
+	// The plain platform comes first, because all receivers share its export.
 	offer, err := f.offer(ctx)
 	if best := transfer.BestPlatform(); errors.As(err, new(missingError)) && best != f.from.platform {
 		f.from.platform = best

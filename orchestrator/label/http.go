@@ -2,7 +2,6 @@ package label
 
 import (
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -40,45 +39,22 @@ func HTTPPorts(labels map[string]string) []uint16 {
 	return out
 }
 
-// firstHTTP lists the settings that the first release of the HTTP proxy knows.
-var firstHTTP = []string{
-	HTTPHost, HTTPPath, HTTPStrip, HTTPPort, HTTPProtocol, HTTPTLS, HTTPCertificate, HTTPDNS, HTTPWWW, HTTPAuth, HTTPAllow, HTTPMaxBody,
-	HTTPTimeout, HTTPRate, HTTPHeader, HTTPCompress, HTTPSticky, HTTPWeight, HTTPHealth,
+// IsRouteSetting reports whether this version knows a setting of routes, such as "host" or "header.X-Frame-Options".
+func IsRouteSetting(setting string) bool {
+	kind, _, _ := strings.Cut(setting, ".")
+	return routeSettings[setting] || HTTP+"."+kind == HTTPHeader || HTTP+"."+kind == HTTPRequestHeader
 }
 
-// NewerHTTP returns the first label that the first release of the HTTP proxy does not understand, or "" if there is none.
-func NewerHTTP(labels map[string]string) string {
-	for _, l := range slices.Sorted(maps.Keys(labels)) {
-		rest, ok := strings.CutPrefix(l, HTTP+".")
-		v := strings.Join(strings.Fields(labels[l]), "")
-		if !ok || v == "" {
-			continue
-		}
-		parts := strings.Split(rest, ".")
-		setting := HTTP + "." + parts[0]
-		if len(parts) > 1 && setting != HTTPHeader && setting != HTTPRequestHeader { // the route has a name
-			setting = HTTP + "." + parts[1]
-		}
-		if !slices.Contains(firstHTTP, setting) || setting == HTTPTLS && v == "optional" || setting == HTTPProtocol && v == "https" ||
-			setting == HTTPHost && slices.Contains(strings.Split(v, ","), "*") {
-			return l
-		}
-	}
-	return ""
+// IsUnknownSetting reports whether a label belongs to a route, and this version does not know its setting.
+func IsUnknownSetting(l string) bool {
+	rest, ok := strings.CutPrefix(l, HTTP+".")
+	_, ofNamedRoute, _ := strings.Cut(rest, ".")
+	return ok && !IsRouteSetting(rest) && !IsRouteSetting(ofNamedRoute)
 }
 
-// httpGuard is the value that GuardHTTP gives the label HTTPHeader.
-const httpGuard = "this service needs a newer meshd on this node"
-
-// IsHTTPGuard reports whether GuardHTTP has added a label.
-func IsHTTPGuard(l, value string) bool { return l == HTTPHeader && value == httpGuard }
-
-// GuardHTTP returns the labels of a service as nodes get them. A proxy of the first release skips unknown labels, and would serve
-// a route without its login. But it serves no route with a header that has no name. Later proxies ignore this one.
-func GuardHTTP(labels map[string]string) map[string]string {
-	if AsksHTTP(labels) && NewerHTTP(labels) != "" {
-		labels = maps.Clone(labels)
-		labels[HTTPHeader] = httpGuard
-	}
-	return labels
+// WithoutUnknownSettings returns a copy of the labels of a service without unknown settings. Only old services can have them.
+func WithoutUnknownSettings(labels map[string]string) map[string]string {
+	known := maps.Clone(labels)
+	maps.DeleteFunc(known, func(l, _ string) bool { return IsUnknownSetting(l) })
+	return known
 }

@@ -1,14 +1,12 @@
 // Package label declares the labels by which users ask for more than Docker's API has fields for.
 //
-// A new label needs a row in services.go, routes.go or objects.go, and the code that acts on it. Validation, warnings, scheduling and
+// A new label needs a row in services.go, routes.go or objects.go, and the code that acts on it. Validation, warnings and
 // the way to the nodes follow from the row. "go test ./orchestrator/label -update" writes its line into docs/reference.md.
 package label
 
 import (
 	"slices"
 	"strings"
-
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 )
 
 // Place is a kind of object that has labels, as messages name it.
@@ -45,9 +43,8 @@ type Label struct {
 	// admits the label when meshd/api/spec calls it. A label with none of the three takes any value.
 	Parser string
 
-	// Needs is what a node must support to run tasks of a service that uses the label. Nodes of this version list its Plugin.
-	// Unless there is a Parser, a service can begin to use the label only if all nodes support it.
-	Needs feature.Feature
+	// New is set in the release that adds the label. The API refuses it while a node of the previous release would ignore it.
+	New bool
 	// spelling is set if the label is a switch: it takes the values of ParseSwitch, and perhaps others.
 	spelling *spelling
 	// By default, a label of a service reaches the nodes that share a network with it, and one of the cluster reaches none.
@@ -64,14 +61,17 @@ type section struct {
 }
 
 // all has the rows. The other lists have the few that managers look at for each change of a service or of the cluster.
-var all, needing, toAllNodes, private []*Label
+var all, toAllNodes, private []*Label
+
+// routeSettings has the names of the rows for routes, without their common beginning.
+var routeSettings = map[string]bool{}
 
 // declare adds a row and returns its name. example is what follows the name, and doc is the line of the reference.
 func (s section) declare(name, example string, l Label, doc string) string {
 	l.Name, l.Example, l.On, l.section, l.doc = name, name+example, append([]Place{s.on}, l.On...), s.name, doc
 	all = append(all, &l)
-	if l.Needs != (feature.Feature{}) {
-		needing = append(needing, &l)
+	if s == routes {
+		routeSettings[strings.TrimPrefix(name, HTTP+".")] = true
 	}
 	if l.spelling != nil {
 		switches[name] = l.spelling

@@ -6,7 +6,7 @@ import (
 	"github.com/docker/go-units"
 )
 
-// DefaultLogLimit is the LogLimit of a new cluster. Clusters of earlier versions have no limit.
+// DefaultLogLimit is the default of LogLimit.
 const DefaultLogLimit = "500m"
 
 // LogBytes parses a value of LogLimit. It returns zero if that is no limit.

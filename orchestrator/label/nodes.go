@@ -5,14 +5,16 @@ import (
 	"slices"
 )
 
-// Needing returns the labels that need a feature of nodes, and that one of the versions of a service uses.
-func Needing(versions ...map[string]string) (out []*Label) {
-	for _, l := range needing {
-		if slices.ContainsFunc(versions, l.UsedBy) {
-			out = append(out, l)
+// FirstNew returns a label that is New in this release and that next adds to before, or "" if there is none.
+func (p Place) FirstNew(before, next map[string]string) string {
+	for _, key := range slices.Sorted(maps.Keys(next)) {
+		if _, had := before[key]; !had {
+			if l := p.Find(key); l != nil && l.New {
+				return key
+			}
 		}
 	}
-	return out
+	return ""
 }
 
 // ConcernAllNodes reports whether a service with these labels uses one that all nodes must know.

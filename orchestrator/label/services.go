@@ -3,8 +3,6 @@ package label
 import (
 	"fmt"
 	"time"
-
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 )
 
 var (
@@ -30,12 +28,12 @@ var (
 		"Runs once before a new version starts.")
 	Once = services.declare("mesh.once", "=true", Label{Parser: "order", spelling: trueFalse},
 		"Runs the tasks to completion, once per version.")
-	Fence = services.declare("mesh.fence", "=true", Label{Check: switchOr(), Needs: feature.Leases, spelling: trueFalse},
+	Fence = services.declare("mesh.fence", "=true", Label{Check: switchOr(), spelling: trueFalse},
 		"Runs at most one copy of each replica. Tasks stop without a quorum.")
 	History = services.declare("mesh.history", "=36h", Label{Parser: "reaper"}, "Removes exited tasks and their logs after this time, except each replica's newest.")
 	VIP     = services.declare("mesh.vip", "=10.107.0.50", Label{Parser: "allocator"},
 		"A fixed virtual IP. For several networks, write `front=10.107.0.50,back=10.108.0.50`.")
-	Ranges = services.declare("mesh.ranges", "=10.8.0.0/24", Label{Parser: "ranges", Needs: feature.Routing},
+	Ranges = services.declare("mesh.ranges", "=10.8.0.0/24", Label{Parser: "ranges"},
 		"Tasks may route or use these addresses. Name networks as in `mesh.vip`.")
 	StableIP = services.declare("mesh.stable-ip", "=true", Label{Parser: "allocator", spelling: goBool},
 		"Each replica keeps its addresses. Updates must be `stop-first`.")
@@ -66,13 +64,13 @@ var (
 
 // Labels of services for published ports and load balancing.
 var (
-	Egress = balancing.declare("mesh.egress", "=192.0.2.10", Label{Parser: "egress", Needs: feature.Routing, allNodes: true}, // Any node may become the gateway.
+	Egress = balancing.declare("mesh.egress", "=192.0.2.10", Label{Parser: "egress", allNodes: true}, // Any node may become the gateway.
 		"Outgoing connections come from this floating IP or node.")
 	Publish = balancing.declare("mesh.publish", "=eth1,192.168.0.0/16", Label{Parser: "plan"},
 		"Publishes ports and routes only on these interfaces and addresses. `mesh.publish.8080` restricts one port.")
 	Ingress = balancing.declare("mesh.ingress", "=local", Label{Check: emptyOr("mesh", "prefer", "local", "dsr")},
 		"`local` uses only tasks on the node that the client calls, and `prefer` tries them first. `dsr` enables direct server return.")
-	Primary = balancing.declare("mesh.primary", "=http://:8008/primary", Label{Parser: "primary", Needs: feature.Primaries, private: true},
+	Primary = balancing.declare("mesh.primary", "=http://:8008/primary", Label{Parser: "primary", private: true},
 		"Clients reach only the task that passes this check: a URL without a host, or a command.")
 	Balance = balancing.declare("mesh.lb", "=rr", Label{Parser: "plan"},
 		"`random2` (default: the less busy of two random tasks), `rr` (round robin), `leastconn` or `maglev` (consistent hashing). "+
@@ -121,7 +119,7 @@ var (
 	ScheduleMissed = jobs.declare("mesh.schedule.missed", "=skip", Label{Parser: "cron"},
 		"Skips runs that were missed without a leader. `run` (default) catches up once.")
 	ScheduleHistory = jobs.declare("mesh.schedule.history", "=3", Label{Parser: "cron"}, "How many past runs keep their tasks.")
-	Timeout         = jobs.declare("mesh.timeout", "=2h", Label{Check: checkTimeLimit, Needs: feature.TimeLimits},
+	Timeout         = jobs.declare("mesh.timeout", "=2h", Label{Check: checkTimeLimit},
 		"A task of a job that runs for longer is stopped, and has failed. The job needs no schedule.")
 )
 

@@ -219,10 +219,9 @@ func (c *cluster) check() {
 			}
 		}
 		for slot, n := range wanted {
-			// With start-first, a task on a drained node keeps running until its successor
-			// runs.
+			// A replica on a drained node keeps running until its successor is ready.
 			limit, id := 1, strings.Fields(slot)[0]
-			if s := v.Service(id); s != nil && s.Spec.UpdateConfig.Order == swarm.UpdateOrderStartFirst {
+			if s := v.Service(id); s != nil && s.Spec.Mode.Replicated != nil {
 				limit = 2
 			}
 			if n > limit {

@@ -52,8 +52,7 @@ const (
 	// those of two runs if that is more.
 	TasksOfRuns = 1000
 	// TaskFiles is how many bytes the files of a task's secrets and configs may have
-	// together. A node keeps them in memory for each of its tasks. In base64 they must fit one
-	// message to nodes of earlier versions, which take 64 MiB.
+	// together. A node keeps them in memory for each of its tasks.
 	TaskFiles = 44 << 20
 	// History is how many tasks of a slot are kept at most, whatever the swarm's task
 	// history limit is.

@@ -16,7 +16,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 // search is the part of a search that one node does.
@@ -107,19 +106,16 @@ func (c Collector) searchNodes(ctx context.Context, q Query, nodes map[string]*s
 		s := nodes[id]
 		if s.start != nil {
 			services = append(services, s.start.Services...)
-		} else if !errors.Is(s.err, errOldNode) {
+		} else {
 			silent = append(silent, id)
 		}
-		streams = append(streams, Stream{Read: func(emit func(Entry) error) error { return c.results(ctx, q, s, emit) }})
+		streams = append(streams, Stream{Read: s.results})
 	}
 	if err := found(services, silent); err != nil {
 		return err
 	}
 	return Merge(streams, emit)
 }
-
-// errOldNode is the response of a node that lacks the route.
-const errOldNode = tunnel.Status(http.StatusNotFound)
 
 // ask sends the query to a node, and its results to s.batches.
 func (c Collector) ask(ctx context.Context, q Query, s *search, started func()) error {
@@ -131,8 +127,6 @@ func (c Collector) ask(ctx context.Context, q Query, s *search, started func()) 
 	consume := func(it item) error {
 		complete = complete || it.Complete
 		switch {
-		case it.Start != nil && len(q.Within) > 0 && slices.ContainsFunc(it.Start.Services, func(o Service) bool { return !q.Selects(o) }):
-			return errOldNode // it ignores Within
 		case s.start == nil && it.Start != nil:
 			s.start = it.Start
 			started()
@@ -159,8 +153,8 @@ func (c Collector) ask(ctx context.Context, q Query, s *search, started func()) 
 	return err
 }
 
-// results passes on the entries of a node. From a node of an earlier version, it reads the tasks that still exist.
-func (c Collector) results(ctx context.Context, q Query, s *search, emit func(Entry) error) error {
+// results passes on the entries of the node.
+func (s *search) results(emit func(Entry) error) error {
 	for batch := range s.batches {
 		for _, e := range batch {
 			e.Node = s.node.ID
@@ -169,22 +163,14 @@ func (c Collector) results(ctx context.Context, q Query, s *search, emit func(En
 			}
 		}
 	}
-	err := s.err
-	if errors.Is(err, errOldNode) {
-		tasks := slices.DeleteFunc(s.tasks, func(t *store.Task) bool { return q.Follow && !tasklife.Ended(t) }) // these come later
-		q.Follow = false
-		if err = c.collectEntries(ctx, q.Options, emit, func(*store.View) []*store.Task { return tasks }); err == nil {
-			return emit(Entry{Node: s.node.ID, Warning: true, Error: "its version of meshd keeps no logs of removed tasks"})
-		}
-	}
-	if err == nil {
+	if s.err == nil {
 		return nil
 	}
 	// A machine that is switched off must not make the logs of all other services fail.
-	return emit(Entry{Node: s.node.ID, Error: err.Error(), Warning: s.node.Status.State == swarm.NodeStateDown && len(s.tasks) == 0})
+	return emit(Entry{Node: s.node.ID, Error: s.err.Error(), Warning: s.node.Status.State == swarm.NodeStateDown && len(s.tasks) == 0})
 }
 
-// collectEntries is Collect for a search. It filters again, because nodes of earlier versions do not.
+// collectEntries is Collect for a search. It filters again, because a node applies Until only together with Grep.
 func (c Collector) collectEntries(ctx context.Context, o Options, emit func(Entry) error, choose func(*store.View) []*store.Task) error {
 	names := map[string]string{}
 	return c.Collect(ctx, choose, o, func(m Message) error {

@@ -60,14 +60,13 @@ func searchCluster(t *testing.T, addrs map[string]string) *testCluster {
 	return w
 }
 
-func TestSearchNamesOldAndSilentNodes(t *testing.T) {
+func TestSearchNamesSilentNodes(t *testing.T) {
 	cut := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"Start":{}}`) }))
 	defer cut.Close()
 	w := searchCluster(t, map[string]string{
 		"a": history{line(1), line(4), line(5)}.serve(t), "b": history{line(2), line(6)}.serve(t),
-		"old": source{"t": finishedLog(3, 5, 7)}.serve(t), "silent": "", "cut": cut.Listener.Addr().String(),
+		"silent": "", "cut": cut.Listener.Addr().String(),
 	})
-	w.add("t", "old", swarm.TaskStateRunning)
 	grep, _ := Compile("[^5]")
 	var got []string
 	err := w.Search(t.Context(), Query{IDs: []string{"web"}, Options: Options{Tail: -1, Grep: grep, Until: time.Unix(6, 0)}},
@@ -79,7 +78,8 @@ func TestSearchNamesOldAndSilentNodes(t *testing.T) {
 			got = append(got, strings.TrimSpace(e.Node+string(e.Data)))
 			return nil
 		})
-	if want := []string{"silent", "cut warning=false", "silent warning=false", "a1", "b2", "old3", "old warning=true", "a4", "b6"}; err != nil || !slices.Equal(got, want) {
+	want := []string{"silent", "cut warning=false", "silent warning=false", "a1", "b2", "a4", "b6"}
+	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -194,8 +193,7 @@ func arch(name string) string {
 type Rules struct {
 	Constraints []Constraint
 	Platforms   []swarm.Platform
-	Privileged  bool            // only on nodes that allow privileged tasks
-	Needs       feature.Feature // for these privileges
+	Privileged  bool // only on nodes that allow privileged tasks
 }
 
 // RulesOf returns the rules of a template, or an error if a constraint or a label cannot be
@@ -206,7 +204,7 @@ func RulesOf(template *swarm.TaskSpec) (Rules, error) {
 	if err != nil {
 		return rules, err
 	}
-	rules.Privileged, rules.Needs = power.Any(), power.needs()
+	rules.Privileged = power.Any()
 	if p := template.Placement; p != nil {
 		rules.Platforms = p.Platforms
 		if rules.Constraints, err = ParseConstraints(p.Constraints); err != nil {

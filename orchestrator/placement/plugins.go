@@ -9,7 +9,6 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -20,6 +19,9 @@ const (
 	// LegacyPlugin is one that the engine finds by a file. Its real type is unknown until the engine uses it.
 	LegacyPlugin = "Legacy"
 )
+
+// AllPlugins is the entry by which a node says that its list of plugins is complete. It is missing if the engine refuses to list them.
+var AllPlugins = swarm.PluginDescription{Type: "Mesh", Name: "all-plugins"}
 
 // Plugin is a volume or log driver that a task needs.
 type Plugin struct {
@@ -61,7 +63,8 @@ func ManagedName(name string) string {
 
 // MissingOn reports whether a node is known to lack the plugin.
 func (p Plugin) MissingOn(n *store.Node) bool {
-	return n.Supports(feature.AllPlugins) && !slices.ContainsFunc(n.Description.Engine.Plugins, func(d swarm.PluginDescription) bool {
+	listed := n.Description.Engine.Plugins
+	return slices.Contains(listed, AllPlugins) && !slices.ContainsFunc(listed, func(d swarm.PluginDescription) bool {
 		return (d.Type == p.kind || d.Type == LegacyPlugin) && (d.Name == p.name || d.Name == p.managed)
 	})
 }

@@ -12,13 +12,12 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Permitted reports whether the node allows the privileges that the tasks request.
 func (r Rules) Permitted(n *store.Node) bool {
-	return !r.Privileged || label.IsOn(n.Description.Engine.Labels[label.AllowPrivileged]) && n.Supports(r.Needs)
+	return !r.Privileged || label.IsOn(n.Description.Engine.Labels[label.AllowPrivileged])
 }
 
 // Device is a device of the node that is passed to a container.
@@ -44,14 +43,6 @@ type Power struct {
 // Any reports whether the task needs a node that allows privileged tasks.
 func (p Power) Any() bool {
 	return p.Privileged || len(p.Devices)+len(p.Requests)+len(p.Namespaces) > 0
-}
-
-// needs returns what a node must support. Earlier nodes reject these values of the labels.
-func (p Power) needs() feature.Feature {
-	if len(p.Requests)+len(p.Namespaces) > 0 {
-		return feature.HostAccess
-	}
-	return feature.Feature{}
 }
 
 // PowerOf parses the labels of a container. Errors name the label.

@@ -20,7 +20,7 @@ type AttachRequest struct {
 	ContainerID string `json:",omitempty"`
 	Name        string `json:",omitempty"`
 	Networks    []AttachTo
-	// Local says that the sender can create networks itself (Network.Local).
+	// Only managers of 0.7 read Local (agent/release07.go).
 	Local bool `json:",omitempty"`
 	// Beside is as in Attached. The container needs it before its node can report it.
 	Beside bool `json:",omitempty"`

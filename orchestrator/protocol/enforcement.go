@@ -36,10 +36,8 @@ const (
 	// NodeDown may still run its containers, with the rules that it had.
 	NodeDown    Reason = "down"
 	NodeFailing Reason = "failing"
-	// NodeUnsupported has a meshd that is too old, or a kernel that cannot filter.
+	// NodeUnsupported has a kernel that cannot filter.
 	NodeUnsupported Reason = "unsupported"
 	// NodeUpdating has a task that keeps a removed host port until it is replaced.
 	NodeUpdating Reason = "updating"
-	// NodeUnconfirmed has a manager that is too old to follow revocations.
-	NodeUnconfirmed Reason = "unconfirmed"
 )

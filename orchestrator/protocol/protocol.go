@@ -52,14 +52,9 @@ type SessionRequest struct {
 	Stopping bool `json:",omitempty"`
 	// Resumed says that the node has had no session since its daemon started, and Moved that it has had none since its address changed.
 	Resumed, Moved bool `json:",omitempty"`
-	// MaxMessage is the size of the largest Message that the node accepts, in bytes. Earlier
-	// versions do not set it and accept 64 MiB.
-	MaxMessage int `json:",omitempty"`
-	// Parts says that the node supports full sets of tasks in several messages (Tasks.Later), and
-	// references between assignments (Assignment.Like).
-	Parts bool `json:",omitempty"`
-	// Files says that the node supports Message.File.
-	Files bool `json:",omitempty"`
+	// Only managers of 0.7 read MaxMessage, Parts and Files (agent/release07.go).
+	MaxMessage   int  `json:",omitempty"`
+	Parts, Files bool `json:",omitempty"`
 	// NodesDigest is the last Message.NodesDigest that the node has applied. A manager that knows it
 	// sends only the nodes that changed since.
 	NodesDigest string `json:",omitempty"`
@@ -80,7 +75,7 @@ type Message struct {
 	// NodesGone are the IDs of nodes that were removed from the cluster.
 	NodesGone []string `json:",omitempty"`
 	// NodesDigest identifies all nodes after the changes in Nodes and NodesGone. It is the same on all
-	// managers. Earlier versions do not set it.
+	// managers.
 	NodesDigest string `json:",omitempty"`
 	// NodesKept says that the nodes of SessionRequest.NodesDigest remain, although the set of tasks is full.
 	NodesKept bool `json:",omitempty"`
@@ -307,6 +302,9 @@ type Service struct {
 	// Created is set only on the ingress network, for services that nodes serve by host name: the
 	// oldest has a name that several ask for.
 	Created time.Time `json:",omitzero"`
+	// KnownSettings says that the manager knows all settings of routes in Labels. So one that the node does not know is from a later
+	// release, and not a typing error that has always been ignored. Managers of 0.7 do not set it.
+	KnownSettings bool `json:",omitempty"`
 	// Held is set where requests pass the HTTP proxy, while an operation on volumes has stopped tasks that will return.
 	Held bool `json:",omitempty"`
 	// OwnAuth has the login servers that its routes may find only in its stack. FullName says that the routes of other stacks find it
@@ -363,7 +361,7 @@ type StatusReport struct {
 type StatusUpdate struct {
 	TaskID string
 	Status swarm.TaskStatus
-	// Reason is nil for earlier versions, and for an ordinary status.
+	// Reason is nil for an ordinary status.
 	Reason *reasons.Task `json:",omitempty"`
 	// Exposed are the TCP ports that the container's image names, the lowest first, at most MaxExposed. It is set once the task runs.
 	Exposed []uint16 `json:",omitempty"`

@@ -34,9 +34,9 @@ type VolumeReport struct {
 	Witnessed map[string]time.Time `json:",omitempty"`
 }
 
-// VolumeReply answers a VolumeReport. Earlier versions leave it empty.
+// VolumeReply answers a VolumeReport.
 type VolumeReply struct {
-	// Protects is always set.
+	// Only nodes of 0.7 read Protects, which is always set.
 	Protects bool
 	// Protected names the volumes that a prune must spare, and Unmarked those that need a mark.
 	Protected []string `json:",omitempty"`

@@ -145,7 +145,7 @@ func (v *View) Stacks() []*Stack { return stackTable.in(v).all() }
 const (
 	// AutoPort grants the ports whose numbers meshd chooses.
 	AutoPort = "auto"
-	// OnLoopback begins a grant that holds only for the loopback addresses. Earlier versions keep such an entry, and grant nothing for it.
+	// OnLoopback begins a grant that holds only for the loopback addresses.
 	OnLoopback = "127.0.0.1:"
 )
 

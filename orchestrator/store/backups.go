@@ -30,7 +30,7 @@ type ObjectStore struct {
 	// Folder is the beginning of all keys, without a slash at its end. It may be empty.
 	Folder               string `json:",omitempty"`
 	AccessKey, SecretKey string
-	// SessionToken belongs to temporary keys. It needs LevelKinds, since earlier managers would drop it.
+	// SessionToken belongs to temporary keys.
 	SessionToken string `json:",omitempty"`
 }
 

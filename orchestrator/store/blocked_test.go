@@ -3,7 +3,6 @@ package store_test
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -17,15 +16,9 @@ func TestBlockedNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow, and starts no goroutines")
 	}
-	for _, level := range []store.Level{store.LevelFirst, store.LevelKinds} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { testBlockedNodes(t, level) })
-	}
-}
-
-func testBlockedNodes(t *testing.T, level store.Level) {
 	const removed, most = 1000, 20 << 10
 	st, p := storetest.New()
-	storetest.Create(t, st, p, &store.Cluster{Level: level})
+	storetest.Create(t, st, p, &store.Cluster{})
 	largest := 0
 	p.Refuse(func(b store.Batch) error {
 		data, err := b.Encode()
@@ -84,41 +77,4 @@ func testBlockedNodes(t *testing.T, level store.Level) {
 	if largest > most {
 		t.Errorf("removing expired blocks takes %d bytes in the log", largest)
 	}
-}
-
-// Earlier versions stored all removed nodes in one list, which may be too long for a log entry.
-func TestBlockedNodesOfEarlierVersions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow, and starts no goroutines")
-	}
-	const listed = 50_000
-	now := time.Now()
-	c := &store.Cluster{BlockedNodes: map[string]time.Time{}}
-	for i := range listed {
-		c.BlockedNodes[fmt.Sprintf("%025d", i)] = now.Add(time.Duration(i+1) * time.Minute)
-	}
-	st, p := storetest.New()
-	storetest.Create(t, st, p, c)
-	var sizes []int
-	p.Refuse(func(b store.Batch) error {
-		data, err := b.Encode()
-		sizes = append(sizes, len(data))
-		return err
-	})
-	for i, at := range []time.Time{now, now.Add((listed - 100) * time.Minute)} {
-		storetest.Do(t, st, p, func(tx *store.Tx) { tx.BlockNodes(at, at.Add(90*24*time.Hour), fmt.Sprint("new", i)) })
-		st.View(func(v *store.View) {
-			if last := fmt.Sprintf("%025d", listed-1); !v.Blocked(last) || !v.Blocked("new0") || v.Blocked("new1") != (i == 1) {
-				t.Errorf("removal %d: an earlier or a new node is not blocked", i)
-			}
-		})
-	}
-	if slices.Max(sizes) > 20<<10 {
-		t.Errorf("removals take %v bytes in the log", sizes)
-	}
-	st.View(func(v *store.View) {
-		if n := len(v.Cluster().BlockedNodes); n > 101 {
-			t.Errorf("%d expired nodes are still in the list", n-101)
-		}
-	})
 }

@@ -23,14 +23,14 @@ type Cluster struct {
 	// Cross is a certificate that connects the previous root to the current one, or the current
 	// root to the next.
 	Cross []byte `json:",omitempty"`
-	// Level is the level of the cluster. It is zero in clusters of LevelFirst; use View.Level.
+	// Level is the level of the cluster. Zero means Oldest; use View.Level.
 	Level Level `json:",omitempty"`
-	// BlockedNodes contains some of the removed nodes below LevelKinds (oldform.go). View.Blocked checks all.
+	// BlockedNodes contains removed nodes until they are migrated (oldform.go). View.Blocked checks all.
 	BlockedNodes map[string]time.Time `json:",omitempty"`
 	// UnlockKey is the key that managers need to start (certs.UnlockKey). It is empty if
 	// autolock is off.
 	UnlockKey string `json:",omitempty"`
-	// Delegated lists the stacks to which a deployer has ever been limited. It needs LevelMarks.
+	// Delegated lists the stacks to which a deployer has ever been limited.
 	Delegated []string `json:",omitempty"`
 	// LastVNI is the last VXLAN network identifier that was allocated. Released ones are not
 	// reused until the end of the range was reached.
@@ -43,29 +43,29 @@ type Cluster struct {
 	KeyEpoch      uint64        `json:",omitempty"`
 	KeyEpochSince time.Time     `json:",omitzero"`
 	KeyLife       time.Duration `json:",omitempty"`
-	// GossipPort and WireGuardPort are the ports of all nodes, beside DataPathPort. They are zero in clusters of earlier versions, where
+	// GossipPort and WireGuardPort are the ports of all nodes, beside DataPathPort. They are zero in old clusters, where
 	// each node's configuration has them.
 	GossipPort    uint16 `json:",omitempty"`
 	WireGuardPort uint16 `json:",omitempty"`
-	// PinsVolumes makes "pinned" the default of label.Volume. It is not set in clusters of earlier versions until they switch.
+	// PinsVolumes makes "pinned" the default of label.Volume. All clusters have it from level 5 on.
 	PinsVolumes bool `json:",omitempty"` // patches store this name and ignore tags, so it cannot change
-	// LimitsLogs is set in new clusters. As a label, it would look like a change to Ansible in each run.
+	// LimitsLogs gives label.LogLimit a default. All clusters have it from level 5 on.
 	LimitsLogs bool `json:",omitempty"`
 	// HeartbeatSet tells a heartbeat period of five seconds in the spec from Docker's default, which meshd does not use.
 	HeartbeatSet bool `json:",omitempty"`
 	// Backups are the regular backups.
 	Backups []BackupSchedule `json:",omitempty"`
-	// BackupTarget is where volumes are backed up, or nil. It needs LevelKinds.
+	// BackupTarget is where volumes are backed up, or nil.
 	BackupTarget *BackupTarget `json:",omitempty"`
 	// FormerTargets are the places of the last targets that had backups when the cluster left them.
 	FormerTargets []string `json:",omitempty"`
 	// Restored is when the cluster was restored from a backup, or zero if it was not.
 	Restored time.Time `json:",omitzero"`
-	// API needs LevelMarks.
+	// API is the port for users.
 	API API `json:",omitzero"`
 }
 
-// LogLimit returns the value of label.LogLimit, its default, or "" if an upgraded cluster has not chosen yet.
+// LogLimit returns the value of label.LogLimit, its default, or "" if an old cluster is held at level 4.
 func (c *Cluster) LogLimit() string {
 	if value := label.Value(c.Spec.Labels, label.LogLimit); value != "" || !c.LimitsLogs {
 		return value

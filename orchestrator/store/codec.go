@@ -27,7 +27,7 @@ func must[T any](mode T, err error) T {
 const actionPatch Action = "patch"
 
 // actionLevel is not a change. It marks a batch that raises the level of the cluster to its Base, so that earlier versions
-// halt at once, and not at some later object. Versions of LevelFirst print its Kind as an unknown one.
+// halt at once, and not at some later object. Releases of the level Oldest print its Kind as an unknown one.
 const actionLevel Action = "level"
 
 func tooOld(l Level) string {
@@ -37,7 +37,7 @@ func tooOld(l Level) string {
 // raisedLevel returns the level to which the change raises the cluster, or zero if it does not.
 func (c Change) raisedLevel() Level {
 	next, is := c.Object.(*Cluster)
-	if old, was := c.old.(*Cluster); !is || next.Level <= LevelFirst || was && old.Level == next.Level {
+	if old, was := c.old.(*Cluster); !is || next.Level <= Oldest || was && old.Level == next.Level {
 		return 0
 	}
 	return next.Level

@@ -60,7 +60,7 @@ type Device struct {
 	// the parents of that.
 	User        string   `json:",omitempty"`
 	Credentials []string `json:",omitempty"`
-	// Requested is the expiry that the user asked for. Expires is sooner if a credential ends first. Older managers do not set it.
+	// Requested is the expiry that the user asked for. Expires is sooner if a credential ends first. Old records lack it.
 	Requested time.Time `json:",omitzero"`
 }
 

@@ -119,9 +119,6 @@ func (t *Tx) PutFile(key string, value []byte) error {
 			return nil
 		}
 	}
-	if t.Level() < LevelKinds {
-		return t.putOldFile(key, value)
-	}
 	t.putFile(&file{Path: key, Value: bytes.Clone(value)})
 	return nil
 }

@@ -6,11 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"testing"
-	"time"
-
-	"github.com/fxamacker/cbor/v2"
 )
 
 // loggedProposer applies batches as raft does, and keeps their entries in the log.
@@ -52,13 +48,7 @@ func checkFiles(t *testing.T, s *Store, want map[string][]byte) {
 }
 
 func TestFiles(t *testing.T) {
-	for _, level := range []Level{LevelFirst, LevelKinds} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { testFiles(t, level) })
-	}
-}
-
-func testFiles(t *testing.T, level Level) {
-	p := newTestCluster(t, &Cluster{Level: level})
+	p := newTestCluster(t, &Cluster{})
 	s := p.store
 	do := func(fn func(*Tx) error) error { return Transact(t.Context(), s, p, fn) }
 	random := rand.New(rand.NewPCG(1, 2))
@@ -112,69 +102,4 @@ func testFiles(t *testing.T, level Level) {
 			t.Errorf("key %q: %v", key, err)
 		}
 	}
-}
-
-// Managers of earlier versions must be able to read the log. They have known these Spec fields since the first
-// release, and they keep Specs that have no service.
-func TestFilesInLogsOfEarlierVersions(t *testing.T) {
-	s := New()
-	p := &loggedProposer{store: s}
-	for _, value := range []string{"one", "two"} {
-		if err := Transact(t.Context(), s, p, func(tx *Tx) error { return tx.PutFile("a/b", []byte(value)) }); err != nil {
-			t.Fatal(err)
-		}
-	}
-	known := []string{"Version", "CreatedAt", "UpdatedAt", "ServiceID", "Number", "Template", "RegistryAuth"}
-	for _, data := range p.entries {
-		var b wireBatch
-		if err := decoding.Unmarshal(data, &b); err != nil {
-			t.Fatal(err)
-		}
-		for _, c := range b.Changes {
-			var fields map[string]cbor.RawMessage
-			if err := decoding.Unmarshal(c.Body, &fields); err != nil {
-				t.Fatal(err)
-			}
-			for name := range fields {
-				if !slices.Contains(known, name) {
-					t.Errorf("earlier versions do not know the field %s", name)
-				}
-			}
-			if c.Kind != KindSpec || c.Key[0] != '.' {
-				t.Errorf("change of %s %s, want a Spec without a service", c.Kind, c.Key)
-			}
-		}
-	}
-}
-
-// Files and blocked nodes are both Specs without a service, and must not affect each other.
-func TestFilesBesideBlockedNodes(t *testing.T) {
-	s := New()
-	p := &loggedProposer{store: s}
-	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	if err := Transact(t.Context(), s, p, func(tx *Tx) error {
-		tx.Create(&Cluster{BlockedNodes: map[string]time.Time{}})
-		return tx.PutFile("2020-01-01", []byte("-- 2020-01-01 --"))
-	}); err != nil {
-		t.Fatal(err)
-	}
-	var ids []string
-	for i := range maxListedNodes + 10 {
-		ids = append(ids, fmt.Sprint("node", i))
-	}
-	for _, at := range []time.Time{now, now.AddDate(1, 0, 0)} { // the second time removes the first blocks
-		if err := Transact(t.Context(), s, p, func(tx *Tx) error {
-			tx.BlockNodes(at, at.AddDate(0, 0, 90), ids...)
-			return nil
-		}); err != nil {
-			t.Fatal(err)
-		}
-		ids = ids[1:]
-		checkFiles(t, s, map[string][]byte{"2020-01-01": []byte("-- 2020-01-01 --")})
-	}
-	s.View(func(v *View) {
-		if !v.Blocked("node5") || v.Blocked("2020-01-01") {
-			t.Error("blocked nodes have changed")
-		}
-	})
 }

@@ -40,8 +40,8 @@ func randomObject(rng *rand.Rand) Object {
 		case v.Type() == reflect.TypeFor[map[string]string]():
 			v.Set(reflect.ValueOf(map[string]string{StackLabel: word()}))
 		case v.Kind() == reflect.Struct:
-			for i := range v.NumField() {
-				fill(v.Field(i))
+			for _, field := range v.Fields() {
+				fill(field)
 			}
 		}
 	}

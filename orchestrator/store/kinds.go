@@ -8,70 +8,71 @@ import (
 
 // The kinds of objects, in the order of snapshots. A new kind needs a type that implements Object, and a row here. The log,
 // snapshots, copies and Advance take all that they know about kinds from the rows, and a View can only be read through one.
+// A manager halts at a kind that it does not know, so code that stores a new one calls View.Require first.
 var (
-	clusterTable = declare(LevelFirst, traits[*Cluster]{edited: []string{"Spec", "JoinTokens"}})
-	nodeTable    = declare(LevelFirst, traits[*Node]{edited: []string{"Spec"}})
-	serviceTable = declare(LevelFirst, traits[*Service]{
+	clusterTable = declare(traits[*Cluster]{edited: []string{"Spec", "JoinTokens"}})
+	nodeTable    = declare(traits[*Node]{edited: []string{"Spec"}})
+	serviceTable = declare(traits[*Service]{
 		name:    func(s *Service) string { return s.Spec.Name },
 		edited:  []string{"Spec", "PreviousSpec"},
 		indexes: []func(*Service) []string{byStack: func(s *Service) []string { return one(s.Stack()) }},
 	})
-	specTable = declare(LevelFirst, traits[*Spec]{indexes: []func(*Spec) []string{
+	specTable = declare(traits[*Spec]{indexes: []func(*Spec) []string{
 		specByService: func(s *Spec) []string { return one(s.ServiceID) },
 		specByOldForm: oldFormOf,
 	}})
-	taskTable = declare(LevelFirst, traits[*Task]{indexes: []func(*Task) []string{
+	taskTable = declare(traits[*Task]{indexes: []func(*Task) []string{
 		taskByService:   func(t *Task) []string { return one(t.ServiceID) },
 		taskByNode:      func(t *Task) []string { return one(t.NodeID) },
 		taskByNetwork:   networksOf,
 		taskByContainer: containerOf,
 	}})
-	networkTable = declare(LevelFirst, traits[*Network]{
+	networkTable = declare(traits[*Network]{
 		name:    func(n *Network) string { return n.Spec.Name },
 		indexes: []func(*Network) []string{networkByRole: roleOf},
 	})
-	secretTable = declare(LevelFirst, traits[*Secret]{
+	secretTable = declare(traits[*Secret]{
 		name:    func(s *Secret) string { return s.Spec.Name },
 		indexes: []func(*Secret) []string{secretByChange: changeOf},
 	})
-	configTable = declare(LevelFirst, traits[*Config]{name: func(c *Config) string { return c.Spec.Name }})
-	imageTable  = declare(LevelKinds, traits[*Image]{})
-	fileTable   = declare(LevelKinds, traits[*file]{})
-	blockTable  = declare(LevelKinds, traits[*block]{indexes: []func(*block) []string{
+	configTable = declare(traits[*Config]{name: func(c *Config) string { return c.Spec.Name }})
+	imageTable  = declare(traits[*Image]{})
+	fileTable   = declare(traits[*file]{})
+	blockTable  = declare(traits[*block]{indexes: []func(*block) []string{
 		blockByEnd: func(b *block) []string { return one(day(b.Until)) },
 	}})
-	deployTable = declare(LevelKinds, traits[*Deploy]{name: (*Deploy).name, indexes: []func(*Deploy) []string{
+	deployTable = declare(traits[*Deploy]{name: (*Deploy).name, indexes: []func(*Deploy) []string{
 		byStack: func(d *Deploy) []string { return one(d.Stack) },
 	}})
-	revisionTable = declare(LevelKinds, traits[*Revision]{indexes: []func(*Revision) []string{
+	revisionTable = declare(traits[*Revision]{indexes: []func(*Revision) []string{
 		byStack: func(r *Revision) []string { return one(r.Spec.Labels[StackLabel]) },
 	}})
-	contentTable = declare(LevelKinds, traits[*Content]{indexes: []func(*Content) []string{
+	contentTable = declare(traits[*Content]{indexes: []func(*Content) []string{
 		contentByObject: func(c *Content) []string { return one(c.ObjectID) },
 	}})
-	volumeTable = declare(LevelKinds, traits[*Volume]{indexes: []func(*Volume) []string{
+	volumeTable = declare(traits[*Volume]{indexes: []func(*Volume) []string{
 		volumeByName: func(v *Volume) []string { return one(v.Name) },
 		volumeByNode: func(v *Volume) []string { return one(v.NodeID) },
 	}})
-	volumeOpTable = declare(LevelKinds, traits[*VolumeOp]{indexes: []func(*VolumeOp) []string{
+	volumeOpTable = declare(traits[*VolumeOp]{indexes: []func(*VolumeOp) []string{
 		volumeByName: func(o *VolumeOp) []string { return o.Volumes },
 	}})
-	repositoryTable = declare(LevelKinds, traits[*Repository]{indexes: []func(*Repository) []string{
+	repositoryTable = declare(traits[*Repository]{indexes: []func(*Repository) []string{
 		volumeByName: func(r *Repository) []string { return one(r.Volume) },
 	}})
-	addressTable       = declare(LevelKinds, traits[*Address]{})
-	addressReportTable = declare(LevelKinds, traits[*AddressReport]{})
-	problemTable       = declare(LevelMarks, traits[*Problem]{})
-	silenceTable       = declare(LevelMarks, traits[*Silence]{})
-	conditionsTable    = declare(LevelMarks, traits[*Conditions]{})
-	channelTable       = declare(LevelMarks, traits[*Channel]{name: func(c *Channel) string { return c.Name }})
-	claimsTable        = declare(LevelMarks, traits[*Claims]{})
-	credentialTable    = declare(LevelMarks, traits[*Credential]{})
-	stackTable         = declare(LevelMarks, traits[*Stack]{})
-	trustTable         = declare(LevelMarks, traits[*Trust]{name: func(t *Trust) string { return t.Name }})
-	loginTable         = declare(LevelMarks, traits[*Login]{})
-	gatewayTable       = declare(LevelDevices, traits[*Gateway]{})
-	deviceTable        = declare(LevelDevices, traits[*Device]{name: func(d *Device) string { return d.Name }})
+	addressTable       = declare(traits[*Address]{})
+	addressReportTable = declare(traits[*AddressReport]{})
+	problemTable       = declare(traits[*Problem]{})
+	silenceTable       = declare(traits[*Silence]{})
+	conditionsTable    = declare(traits[*Conditions]{})
+	channelTable       = declare(traits[*Channel]{name: func(c *Channel) string { return c.Name }})
+	claimsTable        = declare(traits[*Claims]{})
+	credentialTable    = declare(traits[*Credential]{})
+	stackTable         = declare(traits[*Stack]{})
+	trustTable         = declare(traits[*Trust]{name: func(t *Trust) string { return t.Name }})
+	loginTable         = declare(traits[*Login]{})
+	gatewayTable       = declare(traits[*Gateway]{})
+	deviceTable        = declare(traits[*Device]{name: func(d *Device) string { return d.Name }})
 )
 
 // Indexes of volumes. Their operations and repositories have the first one.
@@ -140,8 +141,6 @@ type traits[T Object] struct {
 // declaration is a row of the table of kinds.
 type declaration struct {
 	kind Kind
-	// level is the level of the cluster from which objects of the kind may be stored.
-	level Level
 	// slot is the position in declarations and in View.tables.
 	slot      int
 	edited    []string
@@ -156,9 +155,9 @@ var declarations []*declaration
 func declare[S any, T interface {
 	*S
 	Object
-}](level Level, t traits[T]) tableRef[T] {
+}](t traits[T]) tableRef[T] {
 	d := &declaration{
-		kind: T(nil).Kind(), level: level, slot: len(declarations), edited: t.edited,
+		kind: T(nil).Kind(), slot: len(declarations), edited: t.edited,
 		newObject: func() Object { return T(new(S)) },
 		newTable:  func() anyTable { return newTable(t.name, t.indexes...) },
 	}

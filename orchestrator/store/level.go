@@ -16,32 +16,22 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 )
 
-// Level numbers the versions of meshd by what they support. The capability of a node is the level of its meshd. The level of
-// the cluster is the capability that all managers must have, because they would halt at its state otherwise. It never falls.
+// Level numbers the releases of meshd. The capability of a node is the level of its release. The level of the cluster is the
+// capability that all managers must have, because they would halt at its state otherwise. It never falls.
 type Level int
 
-// What each level has added. A release that adds a kind of object, or something that managers need from nodes, adds a level.
 const (
-	// LevelFirst is that of all versions that report no capability.
-	LevelFirst Level = 1
-	// LevelKinds adds the report of versions, and the kinds file, block and volume.
-	LevelKinds Level = 2
-	// LevelMarks adds the marks of volumes. Earlier managers would forget a volume that is missing, and start its task empty.
-	// It also adds one-off commands, the list of problems and the channels for messages.
-	LevelMarks Level = 3
-	// LevelDevices adds the kinds device and gateway, and roots with an RSA key, with which earlier managers cannot sign.
-	LevelDevices Level = 4
-
 	// Capability is the level of this release, 0.8.
 	Capability Level = 5
-	// Floor is the level of the previous release. The leader raises a cluster to it before its loops start, so no code needs to ask for it.
+	// Floor is the level of the previous release. The leader raises a cluster to it before its loops start, so no code asks for it.
 	Floor = Capability - 1
+	// Oldest is the level of clusters and nodes that state none.
+	Oldest Level = 1
 )
 
 // WithVersion returns the description of a node with the version and the capability of this meshd.
 //
-// They are labels of the engine, because managers of all versions replace those with each description. An earlier manager would
-// not update a field that it does not know, so a node that was downgraded would keep its capability.
+// They are labels of the engine, because managers replace those with each description, also with one that lacks them.
 func WithVersion(d swarm.NodeDescription, version string) swarm.NodeDescription {
 	labels := map[string]string{}
 	maps.Copy(labels, d.Engine.Labels)
@@ -54,26 +44,33 @@ func WithVersion(d swarm.NodeDescription, version string) swarm.NodeDescription 
 func (o *Node) MeshdVersion() string { return o.Description.Engine.Labels[label.Version] }
 
 // Capability returns the level of meshd on the node.
-func (o *Node) Capability() Level { return capabilityOf(&o.Description) }
+func (o *Node) Capability() Level {
+	n, _ := strconv.Atoi(o.Description.Engine.Labels[label.Capability])
+	return max(Level(n), Oldest)
+}
 
 // TooOld reports whether the meshd of the node is older than the previous release.
 func (o *Node) TooOld() bool {
 	return o.Capability() < Floor || o.Capability() == Floor && before07(o.MeshdVersion())
 }
 
-func capabilityOf(d *swarm.NodeDescription) Level {
-	n, _ := strconv.Atoi(d.Engine.Labels[label.Capability])
-	return max(Level(n), LevelFirst)
+// CheckVersion returns an errdefs.ErrFailedPrecondition if the node is TooOld.
+func (o *Node) CheckVersion() error {
+	if !o.TooOld() {
+		return nil
+	}
+	return refuse("meshd on node %s is too old (version %s): this cluster needs %s or later. Upgrade it, and reboot the node",
+		nameOf(o), cmp.Or(o.MeshdVersion(), "unknown"), previousRelease)
 }
 
 // Plugin returns the entry by which a node lists a feature in its description.
 func Plugin(f feature.Feature) swarm.PluginDescription {
-	return swarm.PluginDescription{Type: "Mesh", Name: f.Plugin}
+	return swarm.PluginDescription{Type: "Mesh", Name: string(f)}
 }
 
 // Supports reports whether the node with this description has a feature.
 func Supports(d *swarm.NodeDescription, f feature.Feature) bool {
-	return (f.Level == 0 || capabilityOf(d) >= Level(f.Level)) && (f.Plugin == "" || slices.Contains(d.Engine.Plugins, Plugin(f)))
+	return slices.Contains(d.Engine.Plugins, Plugin(f))
 }
 
 // Supports reports whether the node has a feature. A nil node has none.
@@ -82,9 +79,9 @@ func (o *Node) Supports(f feature.Feature) bool { return o != nil && Supports(&o
 // Level returns the level of the cluster.
 func (v *View) Level() Level {
 	if c := v.Cluster(); c != nil {
-		return max(c.Level, LevelFirst)
+		return max(c.Level, Oldest)
 	}
-	return LevelFirst
+	return Oldest
 }
 
 // LevelHolder returns who keeps the level of the cluster from rising, or "" if nobody does.
@@ -95,25 +92,15 @@ func (v *View) LevelHolder() string {
 	return ""
 }
 
-// Need is what a feature needs. Fields that are zero need nothing.
-type Need struct {
-	// Level is the lowest level of the cluster.
-	Level Level
-	// Nodes is what all nodes must support, including those that are down.
-	Nodes feature.Feature
-}
-
-// Require returns an errdefs.ErrFailedPrecondition if the cluster lacks what a feature needs. The message begins with the
-// feature's name, and says what the administrator has to do.
-func (v *View) Require(name string, need Need) error {
-	if need.Nodes != (feature.Feature{}) {
-		if old := namesOf(v.Nodes(), func(n *Node) bool { return !n.Supports(need.Nodes) }); old != "" {
-			return refuse("%s needs a newer meshd on all nodes: upgrade %s", name, old)
-		}
+// Require is the gate for what is new in this release. It returns an errdefs.ErrFailedPrecondition while a node, even one that is down,
+// runs the previous release, or the managers may go back to it. The message begins with name, and says what to do.
+func (v *View) Require(name string) error {
+	if old := namesOf(v.Nodes(), func(n *Node) bool { return n.Capability() < Capability }); old != "" {
+		return refuse("%s needs a newer meshd on all nodes: upgrade %s", name, old)
 	}
-	if v.Level() < need.Level {
-		return refuse("%s needs cluster level %d, and the swarm is at level %d: %s", name, need.Level, v.Level(),
-			cmp.Or(v.LevelObstacle(need.Level), "it is about to rise, try again"))
+	if v.Level() < Capability {
+		return refuse("%s needs cluster level %d, and the swarm is at level %d: %s", name, Capability, v.Level(),
+			cmp.Or(v.LevelObstacle(Capability), "it is about to rise, try again"))
 	}
 	return nil
 }
@@ -143,50 +130,21 @@ func (v *View) managers() []*Node {
 	return slices.DeleteFunc(v.Nodes(), func(n *Node) bool { return n.Spec.Role != swarm.NodeRoleManager && n.ManagerStatus == nil })
 }
 
-// RaiseLevel raises the level of the cluster by one if nothing prevents that, and reports whether it does. members are the IDs
-// of the members of raft.
-func (t *Tx) RaiseLevel(members []string) bool {
-	to := t.Level() + 1
-	if t.Cluster() == nil || to > Capability || t.LevelObstacle(to) != "" {
+// CanRise reports whether nothing keeps the cluster below Capability. members are the IDs of the members of raft.
+func (v *View) CanRise(members []string) bool {
+	if v.Level() >= Capability || v.LevelObstacle(Capability) != "" {
 		return false
 	}
-	managers := t.managers()
-	for _, id := range members {
-		if !slices.Contains(managers, t.Node(id)) {
-			return false // it is about to be removed from raft
-		}
-	}
-	for _, n := range managers {
-		t.Update(n) // conflicts with a new description
-	}
-	next := *t.Cluster()
-	next.Level = to
-	t.Update(&next)
-	return true
+	managers := v.managers()
+	leaving := func(id string) bool { return !slices.Contains(managers, v.Node(id)) }
+	return len(members) > 0 && !slices.ContainsFunc(members, leaving)
 }
 
-// AdmitManager returns an errdefs.ErrFailedPrecondition if a node is too old to become a manager. It may update the cluster
-// object, so the transaction must not update that otherwise.
-func (t *Tx) AdmitManager(n *Node) error {
-	if n.Capability() < t.Level() {
+// AdmitManager returns an errdefs.ErrFailedPrecondition if a node is too old to become a manager.
+func (v *View) AdmitManager(n *Node) error {
+	if n.Capability() < v.Level() {
 		return refuse("node %s cannot become a manager: the swarm is at level %d, and its meshd supports only level %d. Upgrade it first",
-			nameOf(n), t.Level(), n.Capability())
-	}
-	if c := t.Cluster(); c != nil && n.Capability() < Capability {
-		t.Update(c) // conflicts with RaiseLevel, which has not seen this manager
-	}
-	return nil
-}
-
-// checkKinds returns an error if a manager of the cluster could halt at one of the changes.
-func (t *Tx) checkKinds() error {
-	for _, c := range t.changes {
-		switch d := declarationOf(c.Kind); {
-		case d == nil:
-			return errUnknownKind(c.Kind)
-		case d.level > LevelFirst && d.level > t.Level():
-			return t.Require("storing a "+string(c.Kind), Need{Level: d.level})
-		}
+			nameOf(n), v.Level(), n.Capability())
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 )
 
 // testCluster is a store whose batches pass through the encoding of the log.
@@ -39,21 +38,6 @@ func (c testCluster) do(fn func(*Tx)) {
 	}
 }
 
-// prepare returns the batch of a transaction without proposing it.
-func (c testCluster) prepare(fn func(*Tx)) (b Batch) {
-	c.store.View(func(v *View) {
-		tx := &Tx{View: v}
-		fn(tx)
-		b.Changes = tx.changes
-	})
-	return b
-}
-
-func (c testCluster) level() (l Level) {
-	c.store.View(func(v *View) { l = v.Level() })
-	return l
-}
-
 func newManager(name string) *Node {
 	n := &Node{}
 	n.ID, n.Spec.Role, n.Status.State = name+"id", swarm.NodeRoleManager, swarm.NodeStateReady
@@ -64,92 +48,64 @@ func newManager(name string) *Node {
 func asOld(n *Node) *Node    { n.Description.Engine.Labels = nil; return n }
 func asWorker(n *Node) *Node { n.Spec.Role = swarm.NodeRoleWorker; return n }
 
+func withVersion(n *Node, capability Level, version string) *Node {
+	n.Description.Engine.Labels = map[string]string{label.Capability: fmt.Sprint(capability), label.Version: version}
+	return n
+}
+
+func previous(n *Node) *Node { return withVersion(n, Floor, "0.7.0~dev") }
+
 func TestLevelRisesWhenAllManagersSupportIt(t *testing.T) {
-	held := &Cluster{}
+	free, held := Cluster{Level: Floor}, Cluster{Level: Floor}
 	held.Spec.Labels = map[string]string{label.HoldLevel: "administrator"}
-	down, demoted := newManager("b"), asWorker(asOld(newManager("b")))
+	down, demoted := newManager("b"), asWorker(previous(newManager("b")))
 	down.Status.State, demoted.ManagerStatus = swarm.NodeStateDown, &swarm.ManagerStatus{}
 	for name, c := range map[string]struct {
-		objects []Object
-		members []string
-		// waits is the end of the refusal, or "" if the level rises.
-		waits string
+		cluster  Cluster
+		other    *Node
+		member   string
+		rises    bool
+		obstacle string
 	}{
-		"new managers":       {objects: []Object{&Cluster{}, newManager("b")}, members: []string{"aid", "bid"}},
-		"old worker":         {objects: []Object{&Cluster{}, asWorker(asOld(newManager("b")))}},
-		"old managers":       {objects: []Object{&Cluster{}, asOld(newManager("c")), asOld(newManager("b"))}, waits: ": upgrade meshd on b, c"},
-		"demoted manager":    {objects: []Object{&Cluster{}, demoted}, waits: ": upgrade meshd on b"},
-		"manager is down":    {objects: []Object{&Cluster{}, down}, waits: ": bring back or demote b"},
-		"held":               {objects: []Object{held}, waits: `"meshctl swarm level --release"`},
-		"member has no node": {objects: []Object{&Cluster{}}, members: []string{"aid", "gone"}, waits: "try again"},
+		"new managers":       {free, newManager("b"), "bid", true, ""},
+		"old worker":         {free, asWorker(previous(newManager("b"))), "aid", true, ""},
+		"old manager":        {free, previous(newManager("b")), "bid", false, "upgrade meshd on b"},
+		"demoted manager":    {free, demoted, "bid", false, "upgrade meshd on b"},
+		"manager is down":    {free, down, "bid", false, "bring back or demote b"},
+		"held":               {held, newManager("b"), "bid", false, `release the held level with "meshctl swarm level --release"`},
+		"member has no node": {free, newManager("b"), "gone", false, ""},
 	} {
-		t.Run(name, func(t *testing.T) {
-			cluster := newTestCluster(t, append(c.objects, newManager("a"))...)
-			cluster.do(func(tx *Tx) { tx.RaiseLevel(c.members) })
-			err := cluster.try(func(tx *Tx) error { return tx.Require("the feature", Need{Level: LevelKinds}) })
-			if c.waits == "" && (err != nil || cluster.level() != LevelKinds) {
-				t.Errorf("level %d, %v; want %d", cluster.level(), err, LevelKinds)
-			}
-			if c.waits != "" && (!errdefs.IsFailedPrecondition(err) || !strings.HasSuffix(err.Error(), c.waits)) {
-				t.Errorf("got %v, want a refusal that ends with %s", err, c.waits)
+		newTestCluster(t, &c.cluster, newManager("a"), c.other).store.View(func(v *View) {
+			rises, obstacle := v.CanRise([]string{"aid", c.member}), v.LevelObstacle(Capability)
+			if rises != c.rises || obstacle != c.obstacle {
+				t.Errorf("%s: rises %v, obstacle %q; want %v and %q", name, rises, obstacle, c.rises, c.obstacle)
 			}
 		})
 	}
 }
 
-func TestRequireNamesOldNodes(t *testing.T) {
-	c := newTestCluster(t, &Cluster{Level: LevelKinds}, newManager("a"))
-	require := func(tx *Tx) error { return tx.Require("the feature", Need{Nodes: feature.Leases}) }
-	if err := c.try(require); err != nil {
-		t.Fatal(err)
-	}
-	for i := range maxNames + 2 {
-		c.do(func(tx *Tx) { tx.Create(asWorker(asOld(newManager(fmt.Sprintf("w%02d", i))))) })
-	}
-	want := "the feature needs a newer meshd on all nodes: upgrade w00, w01, w02, w03, w04, w05, w06, w07, w08, w09 and 2 more"
-	if err := c.try(require); err == nil || err.Error() != want {
-		t.Errorf("got %v, want %s", err, want)
-	}
-}
-
-// Whichever of two concurrent transactions commits second must fail, or an old manager would halt.
-func TestRaiseConflictsWithOldManagers(t *testing.T) {
-	promote := func(tx *Tx) error {
-		next := *tx.Node("wid")
-		next.Spec.Role = swarm.NodeRoleManager
-		tx.Update(&next)
-		return tx.AdmitManager(&next)
-	}
-	for name, other := range map[string]func(*Tx){
-		"promotion": func(tx *Tx) { _ = promote(tx) },
-		"downgrade": func(tx *Tx) { next := *tx.Node("aid"); tx.Update(asOld(&next)) },
+func TestNodesBeforeThePreviousReleaseAreTooOld(t *testing.T) {
+	for _, c := range []struct {
+		node *Node
+		want bool
+	}{
+		{asOld(newManager("0.2")), true},
+		{withVersion(newManager("0.4"), 3, "0.0.0~20261201000000.f13c2b280000"), true},
+		{withVersion(newManager("0.6"), 4, "0.0.0~20261230000000.8e442f270000"), true},
+		{withVersion(newManager("0.6 without a repository"), 4, "0.1.0~dev"), true},
+		{withVersion(newManager("0.7"), 4, "0.7.0~~20270104000000.6ced62d00000"), false},
+		{withVersion(newManager("0.7 with a tag"), 4, "0.7.1"), false},
+		{newManager("this"), false},
+		{withVersion(newManager("next"), Capability+1, "0.9.0"), false},
 	} {
-		for first := range 2 {
-			c := newTestCluster(t, &Cluster{}, newManager("a"), asWorker(asOld(newManager("w"))))
-			batches := []Batch{c.prepare(func(tx *Tx) { tx.RaiseLevel(nil) }), c.prepare(other)}
-			if _, err := c.Propose(t.Context(), batches[first]); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := c.Propose(t.Context(), batches[1-first]); !errors.Is(err, ErrSequence) {
-				t.Errorf("%s, batch %d first: got %v, want a conflict", name, first, err)
-			}
-			if err := c.try(promote); first == 0 && !errdefs.IsFailedPrecondition(err) {
-				t.Errorf("promotion of an old node after the raise: got %v, want a refusal", err)
-			}
+		if err := c.node.CheckVersion(); errdefs.IsFailedPrecondition(err) != c.want {
+			t.Errorf("%s: got %v, want a refusal: %v", c.node.Hostname(), err, c.want)
 		}
 	}
 }
 
-func TestKindsAboveTheLevelAreNotProposed(t *testing.T) {
-	c := newTestCluster(t, &Cluster{}, asOld(newManager("a")))
-	err := c.try(func(tx *Tx) error { tx.Create(&block{NodeID: "n"}); return nil })
-	if err == nil || !strings.HasSuffix(err.Error(), "upgrade meshd on a") || len(c.entries) != 1 {
-		t.Errorf("got %v and %d entries, want a refusal and 1", err, len(c.entries))
-	}
-}
-
 func TestStateOfHigherLevelIsRefused(t *testing.T) {
-	for _, level := range []Level{LevelFirst, Capability, Capability + 1} {
+	for _, level := range []Level{Oldest, Capability, Capability + 1} {
 		s, c := New(), &Cluster{Level: level}
 		b := Batch{Changes: []Change{{Action: Create, Kind: KindCluster, Key: ClusterID, Object: c}}}
 		var snapshot bytes.Buffer
@@ -160,7 +116,7 @@ func TestStateOfHigherLevelIsRefused(t *testing.T) {
 		if want := fmt.Sprintf(`{"Format":%d,`, level); !strings.HasPrefix(snapshot.String(), want) {
 			t.Errorf("level %d: the snapshot begins with %.20s, want %s", level, &snapshot, want)
 		}
-		if marked := bytes.Contains(entry, []byte("upgrade meshd")); marked != (level > LevelFirst) {
+		if marked := bytes.Contains(entry, []byte("upgrade meshd")); marked != (level > Oldest) {
 			t.Errorf("level %d: the entry halts earlier versions: %v", level, marked)
 		}
 		_, err = DecodeBatch(entry)

@@ -134,33 +134,29 @@ func (v *View) Blocked(nodeID string) bool {
 	return blockTable.in(v).get(nodeID) != nil || v.blockedInOldForm(nodeID)
 }
 
-// BlockNodes blocks nodes until a time, and removes blocks that have expired. It may update the
-// cluster object, so the transaction must not update that otherwise.
+// BlockNodes blocks nodes until a time, and removes blocks that have expired.
 func (t *Tx) BlockNodes(now, until time.Time, nodeIDs ...string) {
-	if t.Level() < LevelKinds {
-		t.blockInOldForm(now, until, nodeIDs)
-		return
-	}
-	removeExpired(t, blockTable.in(t.View).unscoped().index(blockByEnd), now, func(b *block) bool { return slices.Contains(nodeIDs, b.NodeID) })
+	t.removeExpiredBlocks(now, nodeIDs)
 	for _, id := range nodeIDs {
 		t.Save(&block{NodeID: id, Until: until.UTC()})
 	}
 }
 
-// removeExpired removes the objects of an index by last day that have expired, except those to keep.
-func removeExpired[T Object](t *Tx, byEnd map[string]map[string]T, now time.Time, keep func(T) bool) {
+// removeExpiredBlocks removes some blocks that have expired, except those of the nodes to keep.
+func (t *Tx) removeExpiredBlocks(now time.Time, keep []string) {
 	today, left := day(now), maxUnblocked
-	for end, blocks := range byEnd {
+	for end, blocks := range blockTable.in(t.View).unscoped().index(blockByEnd) {
 		if end >= today {
 			continue
 		}
 		for _, b := range blocks {
-			if keep(b) {
+			if slices.Contains(keep, b.NodeID) {
 				continue
 			}
-			if left--; left < 0 {
+			if left == 0 {
 				return
 			}
+			left--
 			t.Remove(b)
 		}
 	}

@@ -5,14 +5,13 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
-	"maps"
-	"slices"
+	"iter"
 	"strings"
 	"time"
 )
 
-// Below LevelKinds, files and blocks have no kinds of their own, because managers of LevelFirst would halt at them. This file
-// reads and writes the form that those managers know, and migrates it.
+// At level 1, files and blocks had no kinds of their own. This file reads that form, which old logs, snapshots and backups have,
+// and lets package migrate convert it.
 //
 // Cluster.BlockedNodes contains the first blocked nodes. Each further one, and each file, is a Spec without a service:
 //
@@ -20,12 +19,8 @@ import (
 //	Number        hash of the node ID                       hash of "file:" and the key
 //	RegistryAuth  the node ID, a space, the last day (UTC)  "file:", the key, a colon, the value in base64
 
-const (
-	// maxListedNodes limits the nodes in Cluster.BlockedNodes, because each change writes the whole list. Each takes about 60 bytes.
-	maxListedNodes = 256
-	// filePrefix begins the text of a file. It is also the value of all files in the index, where it sorts behind all days.
-	filePrefix = "file:"
-)
+// filePrefix begins the text of a file. It is also the value of all files in the index, where it sorts behind all days.
+const filePrefix = "file:"
 
 // oldFormOf returns the value of a Spec in the index specByOldForm: filePrefix for a file, and the last day for a block.
 func oldFormOf(s *Spec) []string {
@@ -81,15 +76,6 @@ func (v *View) oldFile(key string) Object {
 	return o
 }
 
-func (t *Tx) putOldFile(key string, value []byte) error {
-	s := &Spec{Number: specNumber(filePrefix + key), RegistryAuth: filePrefix + key + ":" + base64.StdEncoding.EncodeToString(value)}
-	if t.Spec("", s.Number) != nil && t.oldFile(key) == nil {
-		return fmt.Errorf("key %.100q has the number of another object: %w", key, ErrExists)
-	}
-	t.Save(s)
-	return nil
-}
-
 // oldBlockOf returns the node that a Spec blocks, and the last day of the block.
 func oldBlockOf(s *Spec) (nodeID, end string) {
 	nodeID, end, _ = strings.Cut(s.RegistryAuth, " ")
@@ -109,105 +95,51 @@ func (v *View) blockedInOldForm(nodeID string) bool {
 	return s != nil && strings.HasPrefix(s.RegistryAuth, nodeID+" ")
 }
 
-func (t *Tx) blockInOldForm(now, until time.Time, nodeIDs []string) {
-	c := t.Cluster()
-	if c == nil {
-		return
-	}
-	removeExpired(t, t.oldForms(), now, func(s *Spec) bool {
-		id, _ := oldBlockOf(s)
-		return slices.Contains(nodeIDs, id)
-	})
-	listed := map[string]time.Time{}
-	maps.Copy(listed, c.BlockedNodes)
-	maps.DeleteFunc(listed, func(_ string, end time.Time) bool { return !end.After(now) })
-	if len(listed)+len(nodeIDs) > maxListedNodes {
-		for _, id := range nodeIDs {
-			t.Save(&Spec{Number: specNumber(id), RegistryAuth: id + " " + day(until)})
-		}
-		return
-	}
-	for _, id := range nodeIDs {
-		listed[id] = until.UTC()
-	}
-	next := *c
-	next.BlockedNodes = listed
-	t.Update(&next)
-}
-
-// Limits of one step of the migration: the number of files or blocks, and the size of the files in bytes. A larger file is moved alone.
-const maxMigrated, maxMigratedBytes = 250, MaxBatch / 4
-
-// Migrate moves some files or blocks to their own kinds, if the level allows that. The migration is complete when it adds no
-// change. No old form is removed before the new object exists, so every state has all files and blocks.
-func (t *Tx) Migrate() error {
-	switch {
-	case t.Level() < LevelKinds:
-		return nil
-	case len(t.Cluster().BlockedNodes) > 0:
-		t.migrateListedNodes()
-		return nil
-	case len(t.oldFiles()) > 0:
-		return t.migrateFiles()
-	}
-	return t.migrateBlocks()
-}
-
-// migrateListedNodes keeps the list until all of its nodes have blocks, because the rest of it may not fit into a batch.
-func (t *Tx) migrateListedNodes() {
-	next := *t.Cluster()
-	for id, until := range next.BlockedNodes {
-		if t.Len() >= maxMigrated {
-			return
-		}
-		t.extendBlock(id, until)
-	}
-	next.BlockedNodes = nil
-	t.Update(&next)
-}
-
-func (t *Tx) migrateBlocks() error {
-	count := 0
-	for _, specs := range t.oldForms() {
-		for _, s := range specs {
-			if count++; count > maxMigrated {
-				return nil
+// OldForms returns the Specs that contain a file or a block.
+func (v *View) OldForms() iter.Seq[*Spec] {
+	return func(yield func(*Spec) bool) {
+		for _, specs := range v.oldForms() {
+			for _, s := range specs {
+				if !yield(s) {
+					return
+				}
 			}
-			id, end := oldBlockOf(s)
-			last, err := time.Parse(time.DateOnly, end)
-			if err != nil {
-				return fmt.Errorf("migrate the block of node %s: %w", id, err)
-			}
-			t.Remove(s)
-			t.extendBlock(id, last.Add(24*time.Hour-time.Second))
 		}
 	}
+}
+
+// Convert replaces one of the OldForms with an object of its own kind.
+func (t *Tx) Convert(s *Spec) error {
+	if strings.HasPrefix(s.RegistryAuth, filePrefix) {
+		return t.convertFile(s)
+	}
+	id, end := oldBlockOf(s)
+	last, err := time.Parse(time.DateOnly, end)
+	if err != nil {
+		return fmt.Errorf("convert the block of node %s: %w", id, err)
+	}
+	t.Remove(s)
+	t.ExtendBlock(id, last.Add(24*time.Hour-time.Second))
 	return nil
 }
 
-// extendBlock blocks a node at least until a time.
-func (t *Tx) extendBlock(nodeID string, until time.Time) {
+func (t *Tx) convertFile(s *Spec) error {
+	old, _ := oldFileOf(s)
+	f, ok := t.File(old.Key) // the newer one, if both forms exist
+	if !ok {
+		return fmt.Errorf("convert spec %s: it is not a valid file", s.Key())
+	}
+	value, err := f.Value()
+	if err != nil {
+		return fmt.Errorf("convert file %s: %w", f.Key, err)
+	}
+	t.putFile(&file{Path: f.Key, Value: value, Modified: f.Modified})
+	return nil
+}
+
+// ExtendBlock blocks a node at least until a time.
+func (t *Tx) ExtendBlock(nodeID string, until time.Time) {
 	if b := blockTable.in(t.View).get(nodeID); b == nil || b.Until.Before(until) {
 		t.Save(&block{NodeID: nodeID, Until: until})
 	}
-}
-
-func (t *Tx) migrateFiles() error {
-	count, size := 0, 0
-	for _, s := range t.oldFiles() {
-		old, _ := oldFileOf(s)
-		f, ok := t.File(old.Key) // the newer one, if both forms exist
-		if !ok {
-			return fmt.Errorf("migrate spec %s: it is not a valid file", s.Key())
-		}
-		if count, size = count+1, size+f.size; count > maxMigrated || count > 1 && size > maxMigratedBytes {
-			break
-		}
-		value, err := f.Value()
-		if err != nil {
-			return fmt.Errorf("migrate file %s: %w", f.Key, err)
-		}
-		t.putFile(&file{Path: f.Key, Value: value, Modified: f.Modified})
-	}
-	return nil
 }

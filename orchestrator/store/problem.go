@@ -88,7 +88,7 @@ func (o *Problem) clone() Object     { c := *o; return &c }
 // Problem returns an open problem, or nil if there is none.
 func (v *View) Problem(id string) *Problem { return problemTable.in(v).get(id) }
 
-// Problems returns all open problems, sorted by ID. There are none below LevelMarks; see problems.Current.
+// Problems returns all open problems, sorted by ID.
 func (v *View) Problems() []*Problem { return problemTable.in(v).all() }
 
 // Silence stops the messages about a problem for a time, even if that closes and returns.

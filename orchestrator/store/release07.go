@@ -4,5 +4,8 @@ package store
 
 import "strings"
 
+// previousRelease is the oldest release whose nodes are admitted.
+const previousRelease = "0.7"
+
 // before07 reports whether a version with the capability 4 is of release 0.5 or 0.6, which share that level with 0.7.
-func before07(version string) bool { return !strings.HasPrefix(version, "0.7.") }
+func before07(version string) bool { return !strings.HasPrefix(version, previousRelease+".") }

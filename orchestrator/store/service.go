@@ -22,7 +22,7 @@ type Service struct {
 	UpdateVersion uint64 `json:",omitempty"`
 	// Reason belongs to UpdateStatus. Read it with Why.
 	Reason reasons.Stored[reasons.Update] `json:",omitzero"`
-	// Hold is set while no task of SpecVersion may start. It needs LevelKinds.
+	// Hold is set while no task of SpecVersion may start.
 	Hold *Hold `json:",omitempty"`
 	// FileChanges has the Versions.Changes of the service's secrets and configs at its last update, by ID. It outlasts a rollback, so that
 	// the leader rolls out each change once.
@@ -31,9 +31,9 @@ type Service struct {
 	SentIn string `json:",omitempty"`
 	// Succeeds has the IDs of the services whose data a deploy has given to this one (package renames).
 	Succeeds []string `json:",omitempty"`
-	// Sleep is nil while the service is awake or waking. It needs LevelMarks.
+	// Sleep is nil while the service is awake or waking.
 	Sleep *Sleep `json:",omitempty"`
-	// Scaling is the leader's last decision on the number of replicas, or nil. It needs LevelMarks.
+	// Scaling is the leader's last decision on the number of replicas, or nil.
 	Scaling *Scaling `json:",omitempty"`
 	// WokenBy is the cause for which the service last woke, such as "a deploy".
 	WokenBy string `json:",omitempty"`

@@ -40,8 +40,7 @@ type snapshotHeader struct {
 type snapshotRow struct {
 	Kind Kind
 	Body any
-	// Edited is the object's entry in View.edits. Releases before this field was added ignore
-	// it.
+	// Edited is the object's entry in View.edits.
 	Edited uint64 `json:",omitempty"`
 	// Foreign are the fields of Body with content that the writer of the snapshot did not know.
 	// They replace those in Body.
@@ -86,7 +85,7 @@ func (s *Store) Restore(r io.Reader) error {
 	if err := dec.Decode(&h); err != nil {
 		return fmt.Errorf("store: read snapshot: %w", err)
 	}
-	if h.Format < LevelFirst || h.Format > Capability {
+	if h.Format < Oldest || h.Format > Capability {
 		return fmt.Errorf("store: snapshot has format %d, this version reads up to %d: upgrade meshd", h.Format, Capability)
 	}
 	v := newView()

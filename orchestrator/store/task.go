@@ -58,7 +58,7 @@ type Task struct {
 	Slept bool `json:",omitempty"`
 	// OneOff is set if the task runs a one-off command.
 	OneOff *OneOff `json:",omitempty"`
-	// Serves is set if the task runs a database server on storage that nodes share. Earlier versions ignore it.
+	// Serves is set if the task runs a database server on storage that nodes share.
 	Serves *database.Claim `json:",omitempty"`
 	// Claim is what its node has last reported about label.Primary. Service.Primary says who gets the connections.
 	Claim protocol.Claim `json:",omitzero"`
@@ -127,7 +127,7 @@ func (o *Task) Hook() bool { return o.Labels[label.PreStart] != "" || o.OneOff !
 // OneOffLease is how long the task of a one-off command outlives the last renewal by its client.
 const OneOffLease = time.Minute
 
-// OneOff is the state of the client of a one-off command. It needs LevelMarks.
+// OneOff is the state of the client of a one-off command.
 type OneOff struct {
 	// Attached is set once the client receives the container's output, so that the command may start.
 	Attached bool `json:",omitempty"`

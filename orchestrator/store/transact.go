@@ -16,7 +16,7 @@ const minHold, maxHold = time.Second, 5 * time.Second
 
 // Transact calls fn with the current state and proposes the changes that it collects. Transactions are serializable: if another one has
 // written anything that fn has read through tx, Transact tries again. So fn may run several times and must have no other effects. If fn
-// returns an error, or a change has a kind that the level of the cluster does not allow, nothing is proposed.
+// returns an error, nothing is proposed.
 func Transact(ctx context.Context, s *Store, p Proposer, fn func(*Tx) error) error {
 	return s.transact(ctx, p, maxAttempts, fn)
 }
@@ -47,9 +47,6 @@ func (s *Store) collect(fn func(*Tx) error) (Batch, error) {
 	err := fn(tx)
 	if err == nil && s.scope != nil {
 		err = s.scope.Check(tx)
-	}
-	if err == nil {
-		err = tx.checkKinds()
 	}
 	b := Batch{Changes: tx.changes}
 	if err == nil && len(b.Changes) > 0 && !s.draft {

@@ -30,17 +30,13 @@ type Volume struct {
 	// Origin is the lineage of the data that was moved or restored into this copy, if any was.
 	Origin string `json:",omitempty"`
 
-	// The fields below need LevelMarks.
-
 	// Mark identifies this copy on its node. It is empty until the node has reported one.
 	Mark mark.Mark `json:",omitempty"`
 	// Missing is set while the node does not have the data of Services, and Replaced if it has another volume with this name instead.
 	Missing  bool `json:",omitempty"`
 	Replaced bool `json:",omitempty"`
-	// Appeared is when the volume was first seen. It is zero if an operation has filled it, or if it is older than LevelMarks.
+	// Appeared is when the volume was first seen. It is zero if an operation has filled it, or if it was recorded before level 3.
 	Appeared time.Time `json:",omitzero"`
-
-	// Earlier versions ignore the fields below.
 
 	// Written is the newest stamp of the data. If the node has only older data, Replaced is set, and ReturnedTo is the time of that.
 	Written    time.Time `json:",omitzero"`

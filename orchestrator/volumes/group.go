@@ -24,9 +24,6 @@ func notFound(what string) error {
 
 // Resolve returns the copy of a volume that a user means. node is an ID or a hostname, or "" for the one valid copy.
 func Resolve(v *store.View, name, node string) (*store.Volume, error) {
-	if err := v.Require("an operation on a volume", store.Need{Level: store.LevelKinds}); err != nil {
-		return nil, err
-	}
 	copies := slices.DeleteFunc(v.VolumesNamed(name), func(c *store.Volume) bool { return node != "" && c.NodeID != node && c.Hostname != node })
 	copies = prefer(copies, func(c *store.Volume) bool { return !c.Stale && !c.Released })
 	if len(copies) > 1 {
@@ -154,7 +151,7 @@ func newOwners(v *store.View, op *store.VolumeOp, name string) (out []string) {
 func CheckSource(v *store.View, op *store.VolumeOp) error {
 	host := nodeName(v, op.From)
 	if n := v.Node(op.From); n != nil && !n.Supports(feature.VolumeOps) {
-		return conflict("the meshd version on node %s cannot move volumes", host)
+		return conflict("node %s cannot move volumes, because its meshd has no access to the engine's files", host)
 	}
 	for _, name := range op.Volumes {
 		switch c := v.Volume(name, op.From); {
@@ -195,7 +192,7 @@ func CheckTarget(v *store.View, op *store.VolumeOp) error {
 	case n == nil:
 		return conflict("node %s is not in the swarm", host)
 	case !n.Supports(feature.VolumeOps):
-		return conflict("the meshd version on node %s cannot receive volumes", host)
+		return conflict("node %s cannot receive volumes, because its meshd has no access to the engine's files", host)
 	case op.To == op.From && op.Action == store.MoveVolumes:
 		return conflict("volume %s is already on node %s", op.Volumes[0], host)
 	case op.To == op.From:

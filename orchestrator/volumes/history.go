@@ -12,7 +12,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -147,7 +146,7 @@ func (h *history) compare(tx *store.Tx, nodeID string, report protocol.VolumeRep
 	v, manager := tx.View, onlyManager(tx.View)
 	newer := map[*store.Volume]string{} // the node with the newer copy, if any has one
 	complete := time.Since(h.started) > protocol.DecideTimeout || !slices.ContainsFunc(v.Nodes(), func(n *store.Node) bool {
-		return n.ID != nodeID && !h.heard[n.ID] && placement.Reached(n) && n.Supports(feature.VolumeMarks)
+		return n.ID != nodeID && !h.heard[n.ID] && placement.Reached(n)
 	})
 	for _, c := range v.VolumesOnNode(manager) {
 		id := dataID(c)
@@ -169,7 +168,7 @@ func (h *history) compare(tx *store.Tx, nodeID string, report protocol.VolumeRep
 			}
 		}
 	}
-	maps.DeleteFunc(newer, func(c *store.Volume, _ string) bool { return !irreplaceable(v, c) || v.Level() < store.LevelMarks })
+	maps.DeleteFunc(newer, func(c *store.Volume, _ string) bool { return !irreplaceable(v, c) })
 	for c, on := range newer {
 		next := *c
 		if !c.Missing {
@@ -187,7 +186,7 @@ func (h *history) answer(v *store.View, nodeID string, report protocol.VolumeRep
 	defer h.mu.Unlock()
 	manager, found := onlyManager(v), byName(report)
 	for _, c := range v.VolumesOnNode(nodeID) {
-		if has := found[c.Name]; report.Stamped && isCopy(c, has) && behind(c, has.Written) && irreplaceable(v, c) {
+		if has := found[c.Name]; isCopy(c, has) && behind(c, has.Written) && irreplaceable(v, c) {
 			reply.Outdated, reply.Invalid, reply.Again = append(reply.Outdated, c.Name), append(reply.Invalid, c.Name), true
 		} else if c.Stale || !isCopy(c, has) {
 			reply.Invalid = append(reply.Invalid, c.Name)

@@ -23,7 +23,7 @@ type historyRig struct {
 func hoursAgo(n time.Duration) time.Time { return time.Now().Add(-n * time.Hour).UTC() }
 
 func stamped(m mark.Mark, at time.Time) protocol.VolumeReport {
-	return protocol.VolumeReport{Marked: true, Stamped: true, Volumes: []protocol.Volume{{Name: "data", Mark: m, Written: at}}}
+	return protocol.VolumeReport{Volumes: []protocol.Volume{{Name: "data", Mark: m, Written: at}}}
 }
 
 func newHistoryRig(t *testing.T) historyRig {

@@ -199,12 +199,6 @@ func homeIn(found []candidates, required bool) Home {
 }
 
 func (l Locator) candidates(name string, s *store.Service, t *store.Task, template *swarm.TaskSpec) (best candidates) {
-	if l.view.Level() < store.LevelKinds { // the cluster cannot record volumes yet
-		if n := l.view.Node(l.previousNode(t)); n != nil {
-			best = candidates{ofPredecessor, []*store.Volume{{Name: name, NodeID: n.ID, Hostname: n.Hostname()}}}
-		}
-		return best
-	}
 	allowed := allowedBy(l.view, template)
 	for _, c := range l.view.VolumesNamed(name) {
 		switch claim := l.claimOn(c, s, t, allowed); {

@@ -31,18 +31,16 @@ func lostTo(v *store.View, t *store.Task, c *store.Volume) bool {
 }
 
 // renew makes a record stand for a new volume with the same name, which has backups of its own.
-func renew(v *store.View, c *store.Volume, m mark.Mark) {
-	if v.Level() >= store.LevelMarks {
-		c.Mark, c.Appeared = m, time.Now().UTC()
-		c.Origin, c.Missing, c.Replaced, c.Released = "", false, false, false
-		c.Written, c.WrittenBefore, c.ReturnedTo, c.NewerOn = time.Time{}, time.Time{}, time.Time{}, ""
-	}
+func renew(c *store.Volume, m mark.Mark) {
+	c.Mark, c.Appeared = m, time.Now().UTC()
+	c.Origin, c.Missing, c.Replaced, c.Released = "", false, false, false
+	c.Written, c.WrittenBefore, c.ReturnedTo, c.NewerOn = time.Time{}, time.Time{}, time.Time{}, ""
 }
 
 // newCopy returns the record of a volume that a node has.
-func newCopy(v *store.View, name string, n *store.Node, m mark.Mark) *store.Volume {
+func newCopy(name string, n *store.Node, m mark.Mark) *store.Volume {
 	c := &store.Volume{Name: name, NodeID: n.ID, Hostname: n.Hostname()}
-	renew(v, c, m)
+	renew(c, m)
 	return c
 }
 

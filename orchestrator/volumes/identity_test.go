@@ -28,7 +28,8 @@ func newIdentityRig(t *testing.T) *identityRig {
 	r.store, r.proposer = storetest.New()
 	r.db.ID, r.db.Spec.Name, r.db.Spec.Mode.Replicated = "db", "db", &swarm.ReplicatedService{}
 	r.db.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data"}}}
-	r.create(&store.Cluster{Level: store.LevelMarks, PinsVolumes: true}, r.db, &store.Spec{ServiceID: "db", Number: 1, Template: r.db.Spec.TaskTemplate})
+	r.create(&store.Cluster{Level: store.Capability, PinsVolumes: true})
+	r.create(r.db, &store.Spec{ServiceID: "db", Number: 1, Template: r.db.Spec.TaskTemplate})
 	r.join("n1")
 	r.create(&store.Volume{Name: "data", NodeID: "n1", Hostname: "host", Services: []string{"db"}, Origin: "first"})
 	if reply := r.report("n1", ""); !slices.Equal(reply.Unmarked, []string{"data"}) || !slices.Equal(reply.Protected, []string{"data"}) {
@@ -54,7 +55,7 @@ func (r *identityRig) join(id string) {
 
 // report says that a node has the volume with a mark, or that it has none.
 func (r *identityRig) report(node string, marks ...mark.Mark) protocol.VolumeReply {
-	report := protocol.VolumeReport{Marked: true}
+	report := protocol.VolumeReport{}
 	for _, m := range marks {
 		report.Volumes = append(report.Volumes, protocol.Volume{Name: "data", Mark: m})
 	}
@@ -62,11 +63,7 @@ func (r *identityRig) report(node string, marks ...mark.Mark) protocol.VolumeRep
 }
 
 func (r *identityRig) send(node string, report protocol.VolumeReport) (reply protocol.VolumeReply) {
-	r.do(func(tx *store.Tx) {
-		if err := applyReport(tx, node, report); err != nil {
-			r.Error(err)
-		}
-	})
+	r.do(func(tx *store.Tx) { applyReport(tx, node, report) })
 	r.store.View(func(v *store.View) { reply = replyTo(v, node, report) })
 	return reply
 }
@@ -95,18 +92,33 @@ func TestMissingVolume(t *testing.T) {
 	r.expect("after a prune", "n1 A first waits")
 	r.report("n1", "")
 	r.expect("after a reader has created the volume", "n1 A first waits")
-	r.send("n1", protocol.VolumeReport{Volumes: []protocol.Volume{{Name: "data"}}})
-	r.expect("after a downgrade of the node", "n1 A first waits")
 	r.report("n1", "A")
 	r.expect("after the disk has returned", "n1 A first")
-	r.send("n1", protocol.VolumeReport{Marked: true, Volumes: []protocol.Volume{{Name: "data", Mark: "A"}}, Removed: []string{"data"}})
+	r.send("n1", protocol.VolumeReport{Volumes: []protocol.Volume{{Name: "data", Mark: "A"}}, Removed: []string{"data"}})
 	r.expect("after a removal that has failed", "n1 A first")
 	r.report("n1", "B")
 	r.do(func(tx *store.Tx) { Release(tx, tx.Volume("data", "n1")) })
 	r.report("n1", "B")
 	r.expect("after a release in favour of another volume", "n1 B")
-	r.send("n1", protocol.VolumeReport{Marked: true, Removed: []string{"data"}})
+	r.send("n1", protocol.VolumeReport{Removed: []string{"data"}})
 	r.expect("after a removal", "")
+}
+
+// The task may reach its node before the first report arrives. Only the node's record of its disks then keeps it from an empty start.
+func TestDiskIsReplacedBeforeTheFirstMark(t *testing.T) {
+	r := newIdentityRig(t)
+	r.do(func(tx *store.Tx) {
+		c := *tx.Volume("data", "n1")
+		c.Mark = ""
+		tx.Update(&c)
+	})
+	r.store.View(func(v *store.View) {
+		if got := Assigned(v, On(firstTask(r.db), "n1"))[0]; got.Mark != "" || !got.Expected || !got.Required {
+			t.Errorf("the node is told %+v, want an expected and required volume without a mark", got)
+		}
+	})
+	r.report("n1")
+	r.expect("after the first report", "n1 first waits")
 }
 
 func TestCacheStartsWithANewVolume(t *testing.T) {

@@ -66,18 +66,18 @@ func (in inventory) receive(ctx context.Context, node string, report protocol.Vo
 			if !current && past.hasForgotten(tx.View, node, report) {
 				return errdefs.ErrUnavailable.WithMessage("the manager is not up to date, and does not know all volumes of this node")
 			}
-			err := applyReport(tx, node, report)
+			applyReport(tx, node, report)
 			more = tx.Len() >= control.MaxBatch
-			return err
+			return nil
 		})
 		if err != nil {
 			return reply, err
 		}
 	}
 	s.View(func(v *store.View) {
-		reply = replyTo(v, node, report)
-		stamps := v.Level() >= store.LevelMarks
-		if reply.Undecided = stamps && (!current || !compared); stamps && current {
+		reply = replyFor07(replyTo(v, node, report))
+		reply.Undecided = !current || !compared
+		if current {
 			past.answer(v, node, report, &reply)
 		}
 		reply.Forgotten = slices.DeleteFunc(recorded, func(name string) bool { return v.Volume(name, node) != nil })
@@ -94,10 +94,10 @@ func byName(report protocol.VolumeReport) map[string]*protocol.Volume {
 }
 
 // applyReport makes the stored volumes of a node match those that it has, until the batch is full.
-func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) error {
+func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) {
 	n := tx.Node(nodeID)
-	if err := tx.Require("recording volumes", store.Need{Level: store.LevelKinds}); err != nil || n == nil {
-		return err
+	if n == nil {
+		return
 	}
 	found := byName(report)
 	for name, v := range found {
@@ -105,7 +105,7 @@ func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) erro
 			v.Remote, v.Share = true, true
 		}
 		if tx.Volume(name, nodeID) == nil && tx.Len() < control.MaxBatch {
-			c := newCopy(tx.View, name, n, v.Mark)
+			c := newCopy(name, n, v.Mark)
 			// The container of a task that is prepared ahead of its data creates an empty volume.
 			c.Remote, c.Share, c.Options, c.Stale = v.Remote, v.Share, v.Options, arrives(tx.View, name, nodeID)
 			if c.Mark != "" {
@@ -117,42 +117,36 @@ func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) erro
 	for _, c := range tx.VolumesOnNode(nodeID) {
 		switch next := reconcile(tx.View, *c, found[c.Name], report); {
 		case tx.Len() >= control.MaxBatch:
-			return nil
+			return
 		case next == nil:
 			tx.Remove(c)
 		case !reflect.DeepEqual(c, next):
 			tx.Update(next)
 		}
 	}
-	return nil
 }
 
 // reconcile returns the record of a copy after a report, or nil if the copy is forgotten. found is nil if no volume has its name.
 func reconcile(v *store.View, c store.Volume, found *protocol.Volume, report protocol.VolumeReport) *store.Volume {
-	marked := report.Marked && v.Level() >= store.LevelMarks
 	_, removed := slices.BinarySearch(report.Removed, c.Name)
 	switch {
-	case c.Missing && !marked: // the node was downgraded
-		return &c
-	case found != nil && !marked:
-	case found != nil && found.Remote && (c.Remote || overtaken(v, &c, marked)):
+	case found != nil && found.Remote && (c.Remote || overtaken(v, &c)):
 		c.Mark = "" // a node does not look at such a volume for a report, because its server may hang
-	case isCopy(&c, found) && behind(&c, found.Written) && irreplaceable(v, &c) && (report.Stamped || Outdated(&c)):
+	case isCopy(&c, found) && behind(&c, found.Written) && irreplaceable(v, &c):
 		if report.Seen.After(c.Written) { // otherwise the report may have been overtaken
 			setOutdated(&c, found.Written)
 		}
 	case isCopy(&c, found):
 		c.Mark, c.Missing, c.Replaced = found.Mark, false, false
-		if c.ReturnedTo, c.NewerOn = (time.Time{}), ""; report.Stamped {
-			setWritten(&c, found.Written)
-		}
-	case reserved(v, &c) && (!removed || c.Stale || OpOn(v, c.Name, c.NodeID) != nil), !removed && overtaken(v, &c, marked):
+		c.ReturnedTo, c.NewerOn = time.Time{}, ""
+		setWritten(&c, found.Written)
+	case reserved(v, &c) && (!removed || c.Stale || OpOn(v, c.Name, c.NodeID) != nil), !removed && overtaken(v, &c):
 		return &c
-	case !removed && marked && irreplaceable(v, &c):
+	case !removed && irreplaceable(v, &c):
 		c.Missing, c.Replaced, c.ReturnedTo = true, found != nil, time.Time{}
 		return &c
 	case found != nil:
-		renew(v, &c, found.Mark)
+		renew(&c, found.Mark)
 	case !removed && misplaced(&c, report):
 		return &c
 	default:
@@ -168,8 +162,8 @@ func isCopy(c *store.Volume, found *protocol.Volume) bool {
 }
 
 // overtaken reports whether a task may have created or marked a volume after its node listed them.
-func overtaken(v *store.View, c *store.Volume, marked bool) bool {
-	return slices.ContainsFunc(ownersAt(v, c), func(t *store.Task) bool { return !marked || tasklife.Started(t) && !tasklife.Ended(t) })
+func overtaken(v *store.View, c *store.Volume) bool {
+	return slices.ContainsFunc(ownersAt(v, c), func(t *store.Task) bool { return tasklife.Started(t) && !tasklife.Ended(t) })
 }
 
 // misplaced reports whether a copy has owners although its node has lost it or passed it on, as after "swarm restore" of an earlier state. Its
@@ -189,7 +183,6 @@ func reserved(v *store.View, c *store.Volume) bool {
 // replyTo returns the answer to a report that was applied.
 func replyTo(v *store.View, nodeID string, report protocol.VolumeReport) (out protocol.VolumeReply) {
 	found := byName(report)
-	out.Protects = true
 	for _, c := range v.VolumesOnNode(nodeID) {
 		has, owned := found[c.Name], len(c.Services) > 0 && !c.Remote
 		installed := c.Origin != "" || has != nil && !has.Mark.InstalledAt().IsZero()
@@ -198,7 +191,7 @@ func replyTo(v *store.View, nodeID string, report protocol.VolumeReport) (out pr
 		if wanted || installed || c.Forgotten || c.Released || c.Stale || OpOn(v, c.Name, nodeID) != nil {
 			out.Protected = append(out.Protected, c.Name)
 		}
-		if !owned || !report.Marked {
+		if !owned {
 			continue
 		}
 		if isCopy(c, has) && has.Mark == "" {

@@ -24,11 +24,7 @@ func TestHomeFollowsReports(t *testing.T) {
 		do(func(tx *store.Tx) { tx.Create(n) })
 	}
 	report := func(node string, volumes ...protocol.Volume) {
-		do(func(tx *store.Tx) {
-			if err := applyReport(tx, node, protocol.VolumeReport{Volumes: volumes}); err != nil {
-				t.Error(err)
-			}
-		})
+		do(func(tx *store.Tx) { applyReport(tx, node, protocol.VolumeReport{Volumes: volumes}) })
 	}
 	db := &store.Service{SpecVersion: 1}
 	db.ID, db.Spec.Name, db.Spec.Mode.Replicated = "db", "db", &swarm.ReplicatedService{}
@@ -47,13 +43,13 @@ func TestHomeFollowsReports(t *testing.T) {
 		})
 	}
 	do(func(tx *store.Tx) {
-		tx.Create(&store.Cluster{Level: store.LevelKinds})
+		tx.Create(&store.Cluster{Level: store.Capability})
 		tx.Create(db)
 		tx.Create(&store.Spec{ServiceID: "db", Number: 1, Template: db.Spec.TaskTemplate})
 	})
 	addNode("n1", "one")
 	addNode("n2", "two")
-	data := protocol.Volume{Name: "data"}
+	data := protocol.Volume{Name: "data", Mark: "A"}
 
 	expect("without a volume")
 	report("n1", protocol.Volume{Name: "data", Remote: true})
@@ -108,9 +104,7 @@ func TestClusterRemembersShares(t *testing.T) {
 	} {
 		c.on1.Name, c.on1.Options = "data", Checksum("local", options)
 		storetest.Do(t, s, p, func(tx *store.Tx) {
-			if err := applyReport(tx, "n1", protocol.VolumeReport{Volumes: []protocol.Volume{c.on1}}); err != nil {
-				t.Error(err)
-			}
+			applyReport(tx, "n1", protocol.VolumeReport{Volumes: []protocol.Volume{c.on1}})
 		})
 		s.View(func(v *store.View) {
 			if got := Assigned(v, On(firstTask(db), "n2"))[0].Share; got != c.want {

@@ -6,7 +6,6 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -20,34 +19,26 @@ const (
 	Shared = "shared"
 )
 
-// CheckServiceLabel returns an error if a label for the volumes of a service is invalid, or the cluster cannot apply it.
-func CheckServiceLabel(v *store.View, labels map[string]string) error {
+// CheckServiceLabel returns an error if a label for the volumes of a service is invalid.
+func CheckServiceLabel(labels map[string]string) error {
 	if err := new(Settings).read(labels); err != nil {
 		return err
 	}
-	switch value, found := labels[label.Volume]; {
-	case !found, value == Anywhere, value == Shared:
-		return nil
-	case value == Pinned:
-		return v.Require("label "+label.Volume+"="+value, store.Need{Level: store.LevelKinds})
-	default:
+	if value, found := labels[label.Volume]; found && value != Pinned && value != Anywhere && value != Shared {
 		return invalid(label.Volume, value, Pinned+", "+Anywhere+" or "+Shared)
 	}
+	return nil
 }
 
-// CheckSwarmLabel returns an error if a label for the volumes of the swarm is invalid, or the cluster cannot apply it. v is nil for a new swarm.
-func CheckSwarmLabel(v *store.View, labels map[string]string) error {
+// CheckSwarmLabel returns an error if a label for the volumes of the swarm is invalid.
+func CheckSwarmLabel(labels map[string]string) error {
 	if err := new(Settings).read(labels); err != nil {
 		return err
 	}
-	switch value, found := labels[label.Volume]; {
-	case !found, value == Anywhere, value == Pinned && (v == nil || RequireHome(v.Cluster())):
-		return nil
-	case value == Pinned: // earlier versions do not report their volumes
-		return v.Require("keeping tasks with their volumes", store.Need{Level: store.LevelKinds, Nodes: feature.VolumeReports})
-	default:
+	if value, found := labels[label.Volume]; found && value != Pinned && value != Anywhere {
 		return invalid(label.Volume, value, Pinned+" or "+Anywhere)
 	}
+	return nil
 }
 
 func invalid(name, value, valid string) error {

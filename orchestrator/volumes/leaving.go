@@ -61,7 +61,7 @@ func Unmoved(v *store.View, c *store.Volume) string {
 		}
 	}
 	if why == "" && !v.Node(c.NodeID).Supports(feature.VolumeOps) {
-		return "the meshd version on the node cannot move volumes"
+		return "meshd on the node has no access to the engine's files"
 	}
 	return why
 }

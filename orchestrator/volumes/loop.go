@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/control"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -53,12 +52,6 @@ func (l *Loop) Reset(v *store.View) {
 // Observe implements control.Loop.
 func (l *Loop) Observe(e store.Event) {
 	switch o := e.Object().(type) {
-	case *store.Cluster:
-		if old, _ := e.Old.(*store.Cluster); old == nil || old.Level != o.Level {
-			for id := range l.services {
-				l.dirty[id] = true
-			}
-		}
 	case *store.Service:
 		l.observeService(o, e.New == nil)
 	case *store.Task:
@@ -170,8 +163,7 @@ func inherit(tx *store.Tx, gone *store.Volume) bool {
 	copies := tx.VolumesNamed(gone.Name)
 	i := slices.IndexFunc(copies, func(c *store.Volume) bool {
 		n := tx.Node(c.NodeID)
-		// Without a mark, only the name can tell. That is enough only for nodes that know no marks.
-		same := n != nil && gone.Mark.Matches(c.Mark) && (gone.Mark != "" || tx.Level() < store.LevelMarks || !n.Supports(feature.VolumeMarks))
+		same := n != nil && gone.Mark != "" && gone.Mark.Matches(c.Mark) // the name alone proves nothing
 		return same && n.Hostname() == gone.Hostname && len(c.Services) == 0 && !c.Released && !c.Stale && OpOn(tx.View, c.Name, c.NodeID) == nil
 	})
 	if i < 0 || OpOn(tx.View, gone.Name, gone.NodeID) != nil {

@@ -122,9 +122,7 @@ func Switch(tx *store.Tx, op *store.VolumeOp) error {
 		case op.Action == store.MoveVolumes && from != nil:
 			next.Origin, next.Released = from.Lineage(), from.Released
 		}
-		if tx.Level() >= store.LevelMarks {
-			next.Mark = mark.OfInstall(op.CreatedAt)
-		}
+		next.Mark = mark.OfInstall(op.CreatedAt)
 		if to == nil {
 			tx.Create(&next)
 		} else {

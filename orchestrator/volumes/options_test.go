@@ -21,7 +21,7 @@ func TestOptionWarnings(t *testing.T) {
 	}
 	st, proposer := storetest.New()
 	storetest.Do(t, st, proposer, func(tx *store.Tx) {
-		tx.Create(&store.Cluster{Level: store.LevelKinds})
+		tx.Create(&store.Cluster{Level: store.Capability})
 		tx.Create(&store.Node{Node: swarm.Node{ID: "n1"}})
 	})
 	storetest.Do(t, st, proposer, func(tx *store.Tx) {

@@ -11,9 +11,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
-// Record makes the services of tasks that have started the owners of their volumes, on the nodes of these tasks. It ignores other tasks,
-// and does nothing while the level of the cluster is too low. marks has what the nodes have reported, by task ID. Call it once in a
-// transaction.
+// Record makes the services of tasks that have started the owners of their volumes, on the nodes of these tasks. It ignores other tasks.
+// marks has what the nodes have reported, by task ID. Call it once in a transaction.
 func Record(tx *store.Tx, tasks []*store.Task, marks map[string]mark.Set) {
 	r := newRecorder(tx)
 	for _, t := range tasks {
@@ -37,7 +36,7 @@ func leaves(v *store.View, s *store.Service, name, nodeID string) bool {
 
 // stray reports whether a copy is only that of a further replica, while a service has its data from a former name. c may be nil.
 func stray(v *store.View, s *store.Service, name string, c *store.Volume) bool {
-	isNew := c == nil && v.Level() >= store.LevelMarks || c != nil && len(c.Services) == 0 && !c.Appeared.IsZero()
+	isNew := c == nil || len(c.Services) == 0 && !c.Appeared.IsZero()
 	return isNew && slices.ContainsFunc(v.VolumesNamed(name), func(o *store.Volume) bool { return belongsTo(v, s, o) })
 }
 
@@ -84,7 +83,7 @@ func newRecorder(tx *store.Tx) recorder {
 // own makes a service an owner of volumes on a node, and of no other copies of them.
 func (r recorder) own(service string, names []string, nodeID string, marks mark.Set) {
 	n := r.tx.Node(nodeID)
-	if n == nil || r.tx.Level() < store.LevelKinds {
+	if n == nil {
 		return
 	}
 	for _, name := range names {
@@ -96,7 +95,7 @@ func (r recorder) own(service string, names []string, nodeID string, marks mark.
 			c.Services = slices.DeleteFunc(slices.Clone(c.Services), func(owner string) bool { return owner == service })
 		}
 		if copies[nodeID] == nil {
-			copies[nodeID] = newCopy(r.tx.View, name, n, "")
+			copies[nodeID] = newCopy(name, n, "")
 		}
 		c := copies[nodeID]
 		c.Services = append(slices.DeleteFunc(c.Services, func(owner string) bool { return r.tx.ServiceByName(owner) == nil }), service)
@@ -110,11 +109,11 @@ func (r recorder) own(service string, names []string, nodeID string, marks mark.
 func (r recorder) identify(c *store.Volume, m mark.Mark) {
 	v := r.tx.View
 	switch {
-	case m == "" || !m.Valid() || c.Remote || v.Level() < store.LevelMarks:
+	case m == "" || !m.Valid() || c.Remote:
 	case c.Mark.Matches(m) && !c.Missing:
 		c.Mark = m
 	case !irreplaceable(v, v.Volume(c.Name, c.NodeID)) || !irreplaceable(v, c):
-		renew(v, c, m)
+		renew(c, m)
 	}
 }
 

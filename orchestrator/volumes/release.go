@@ -16,9 +16,6 @@ import (
 // with an owner, or else all. If nodeID is not empty, it considers only that node. The copy there may then be in use, if its tasks can
 // join another one. It returns an error if there are none.
 func Holding(v *store.View, name, nodeID string) ([]*store.Volume, error) {
-	if err := v.Require("releasing a volume", store.Need{Level: store.LevelKinds}); err != nil {
-		return nil, err
-	}
 	copies := slices.DeleteFunc(v.VolumesNamed(name), func(c *store.Volume) bool { return nodeID != "" && c.NodeID != nodeID })
 	if len(copies) == 0 {
 		return nil, notFound(name)
@@ -65,7 +62,7 @@ func TakesReplacement(v *store.View, c *store.Volume) bool {
 func Release(tx *store.Tx, c *store.Volume) {
 	switch next := *c; {
 	case TakesReplacement(tx.View, c):
-		renew(tx.View, &next, "")
+		renew(&next, "")
 		tx.Update(&next)
 	case c.Missing:
 		tx.Remove(c)

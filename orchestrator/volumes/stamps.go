@@ -81,11 +81,8 @@ func (w *stampWriter) leave(batch *stampBatch, node string) {
 
 func (b *stampBatch) apply(tx *store.Tx) error {
 	for node, report := range b.reports {
-		if !onlyStamps(tx.View, node, report) {
-			continue
-		}
-		if err := applyReport(tx, node, report); err != nil {
-			return err
+		if onlyStamps(tx.View, node, report) {
+			applyReport(tx, node, report)
 		}
 	}
 	return nil

@@ -51,6 +51,8 @@ func emptySwarm(t *testing.T) (string, createdObjects) {
 			fmt.Fprint(w, "[]")
 		case kind == "networks" && !strings.HasPrefix(last, "shop_"): // external ones exist
 			fmt.Fprintf(w, `{"Name":%q,"Scope":"swarm"}`, last)
+		case strings.Contains(r.URL.Path, "/mesh/"):
+			http.NotFound(w, r)
 		default:
 			http.Error(w, `{"message":"none"}`, http.StatusNotFound)
 		}

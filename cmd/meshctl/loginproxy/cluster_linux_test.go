@@ -31,7 +31,6 @@ func TestTheManagerChecksRoles(t *testing.T) {
 	}
 	t.Cleanup(func() { log.Close() })
 	r := apitest.New(t, func(c *server.Config) { c.Audit = log })
-	r.Control.Upgrade(t)
 	_, address := serveTeam(t, r)
 	ann, vic, dan := loggedIn(t, address, "ann"), loggedIn(t, address, "vic"), loggedIn(t, address, "dan")
 	for _, path := range []string{"services", "v1.52/tasks", "nodes//", "info", "mesh/volumes", "mesh/net/check", "mesh/volume-operations"} {
@@ -61,7 +60,6 @@ func TestOnlyAdminsDeclareUsers(t *testing.T) {
 		r.Do("GET", "/swarm", nil, report.UserHeader, header).Want(400, "")
 	}
 	r.Do("GET", report.AsUserPath+"/swarm", nil).Want(404, "")
-	r.Control.Upgrade(t)
 	r.Do("GET", "/services", nil, report.UserHeader, `{"Name":"dan","Role":"deployer","Stacks":["shop"]}`).Want(503, "yet to register")
 }
 
@@ -78,7 +76,6 @@ func TestViewersNeedNoLeader(t *testing.T) {
 
 func TestTheClusterListsAndRemovesUsers(t *testing.T) {
 	r := apitest.New(t)
-	r.Control.Upgrade(t)
 	s, address := serveTeam(t, r)
 	lists := func(names ...string) {
 		eventually.True(t, "the cluster lists "+strings.Join(names, ", "), func() bool {
@@ -106,7 +103,6 @@ func TestTheClusterListsAndRemovesUsers(t *testing.T) {
 
 func TestSingleSignOn(t *testing.T) {
 	r, issuer := apitest.New(t), ssotest.Start(t)
-	r.Control.Upgrade(t)
 	r.Do("POST", report.TrustsPath, report.AddTrust{
 		Name: "staff", Type: report.TrustOIDC, Issuer: issuer.URL, ClientID: "meshd", Claims: map[string][]string{"groups": {"developers"}}, Role: "operator", Stacks: []string{"shop"},
 	}).Want(http.StatusCreated, "")

@@ -67,7 +67,8 @@ func unlimitedLogs(s survey) []string {
 	if s.labels[label.LogLimit] != "" || !s.hasClusterProblem("logs") { // logs_unlimited
 		return nil
 	}
-	return []string{"new tasks will keep only the last " + label.DefaultLogLimit + " of their logs, unless their service or engine sets a limit; " +
+	return []string{"new tasks will keep only the last " + label.DefaultLogLimit +
+		" of their logs, unless their service or engine sets a limit; " +
 		`choose a size with "meshctl swarm update --log-limit ` + label.DefaultLogLimit + `", or keep everything with "--log-limit off"`}
 }
 

@@ -151,7 +151,8 @@ func takeSurvey(ctx context.Context, api client.APIClient, nodes []swarm.Node, l
 	}
 	for _, n := range nodes {
 		node := surveyedNode{name: n.Description.Hostname}
-		if node.flags, err = configuredFlags(ctx, logins[n.ID]); err != nil {
+		node.flags, err = configuredFlags(ctx, logins[n.ID])
+		if err != nil {
 			return s, fmt.Errorf("check node %s: %w", node.name, err)
 		}
 		if i := slices.IndexFunc(dataPlanes.Reports, func(r report.Check) bool { return r.Node == n.ID }); i >= 0 {

@@ -58,7 +58,9 @@ func TestAfterDeploy(t *testing.T) {
 func TestWaitNamesWhatIsNotEnforced(t *testing.T) {
 	for want, p := range map[string]report.Policy{
 		"not confirmed: the new version of web": {Held: []string{"web"}},
-		"some services in audit mode":           {Workloads: []report.WorkloadPolicy{{Mode: report.PolicyAudited}}, Restricted: []string{"192.0.2.0/24"}},
+		"some services in audit mode": {
+			Workloads: []report.WorkloadPolicy{{Mode: report.PolicyAudited}}, Restricted: []string{"192.0.2.0/24"},
+		},
 	} {
 		var out strings.Builder
 		mux := http.NewServeMux()

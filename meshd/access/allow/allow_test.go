@@ -63,7 +63,7 @@ func twoStacks(t *testing.T, fn func(*store.View), more ...store.Object) {
 
 func twoStacksStore(t *testing.T, more ...store.Object) *store.Store {
 	st, p := storetest.New()
-	cluster := &store.Cluster{Level: store.LevelMarks}
+	cluster := &store.Cluster{Level: store.Capability}
 	cluster.ID, cluster.Spec.Labels = "cluster", map[string]string{label.Restricted: "192.0.2.0/28", label.PolicyOfStack + "shop": "deny"}
 	storetest.Create(t, st, p, cluster)
 	for _, name := range []string{"shop_key", "bank_key"} {

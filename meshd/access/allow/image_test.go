@@ -17,7 +17,7 @@ import (
 func TestImages(t *testing.T) {
 	digest := func(letter string) string { return "sha256:" + strings.Repeat(letter, 64) }
 	s, p := storetest.New()
-	storetest.Create(t, s, p, &store.Cluster{Level: store.LevelMarks})
+	storetest.Create(t, s, p, &store.Cluster{Level: store.Capability})
 	manager := &store.Node{}
 	manager.ID, manager.Spec.Role, manager.Description.Engine.Labels = "m", swarm.NodeRoleManager, map[string]string{label.CredentialHelpers: "helped.test"}
 	storetest.Create(t, s, p, manager, &store.Stack{Name: "shop", Images: []string{"helped.test/shop/*", "tool"}},

@@ -52,9 +52,6 @@ func CheckRole(role string, stacks []string) error {
 // Issue checks and stores a credential with the Name, Role, Stacks, Expires and Parent of c. The ID is optional. It returns a certificate
 // for a request in PEM, or a bearer token if csr is empty.
 func Issue(tx *store.Tx, c store.Credential, csr string) (out report.Issued, _ error) {
-	if err := tx.Require("a credential", store.Need{Level: store.LevelMarks}); err != nil {
-		return out, err
-	}
 	switch err := CheckRole(c.Role, c.Stacks); {
 	case err != nil:
 		return out, err

@@ -33,7 +33,7 @@ func (s Scope) Check(tx *store.Tx) error {
 	if s.Credential != "" && tx.Credential(s.Credential) == nil {
 		return errdefs.ErrUnauthenticated.WithMessage("the credential of " + s.Name + " was removed or has expired")
 	}
-	if err := cmp.Or(s.Require(access.Operate, "this change"), tx.Require("a role other than admin", store.Need{Level: store.LevelMarks})); err != nil {
+	if err := s.Require(access.Operate, "this change"); err != nil {
 		return err
 	}
 	w := write{s.User, tx.View, tx.Changes(), s.Rollback}

@@ -68,9 +68,6 @@ func normalize(constraints []string) (out []string, err error) {
 
 // checkNew returns an error if the cluster cannot get an address, as far as the managers know.
 func checkNew(v *store.View, addr netip.Addr) error {
-	if err := v.Require("a floating address", store.Need{Level: store.LevelKinds}); err != nil {
-		return err
-	}
 	switch old := v.Address(addr); {
 	case old != nil && old.Pending:
 		return conflict(`floating address %s is being created; if that was interrupted, run "meshctl address rm" first`, addr)

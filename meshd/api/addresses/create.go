@@ -13,7 +13,6 @@ import (
 	"github.com/meshd/meshd/meshd/report"
 	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
 )
@@ -33,7 +32,7 @@ func create(w http.ResponseWriter, r *http.Request, q request) error {
 	}
 	lasting := context.WithoutCancel(r.Context()) // a client that goes away must leave nothing
 	err = q.transact(lasting, func(tx *store.Tx) error {
-		if err := cmp.Or(checkNew(tx.View, q.addr), setHookTimeout(tx.View, a, spec.HookTimeout)); err != nil {
+		if err := cmp.Or(checkNew(tx.View, q.addr), setHookTimeout(a, spec.HookTimeout)); err != nil {
 			return err
 		}
 		tx.Create(a)
@@ -75,7 +74,7 @@ func (q request) newAddress(spec report.AddressSpec) (*store.Address, error) {
 }
 
 // setHookTimeout sets the time of an address's hook, unless it is nil.
-func setHookTimeout(v *store.View, a *store.Address, timeout *time.Duration) error {
+func setHookTimeout(a *store.Address, timeout *time.Duration) error {
 	switch {
 	case timeout == nil:
 		return nil
@@ -85,7 +84,7 @@ func setHookTimeout(v *store.View, a *store.Address, timeout *time.Duration) err
 		return fault.Invalid("invalid hook timeout %v: it must be between 1s and %v", *timeout, floating.MaxHookTimeout)
 	}
 	a.HookTimeout = *timeout
-	return v.Require("a hook timeout", store.Need{Level: store.LevelMarks, Nodes: feature.HookTimeout})
+	return nil
 }
 
 // taken is the check for await that a new address has a holder.

@@ -23,7 +23,6 @@ import (
 	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
 )
@@ -49,17 +48,6 @@ func simulate(t *testing.T, test func(*cluster)) {
 		node, control := membertest.New(t)
 		c := &cluster{Control: control, t: t, node: node, says: candidates.Responses{}, fixed: map[string]floating.Status{}}
 		node.SetState(swarm.LocalNodeStateActive, c)
-		c.want("POST", one+"/create", "{}", "needs cluster level 2")
-		c.Upgrade(t)
-		c.want("POST", one+"/create", "{}", "node1, node2: its meshd is too old")
-		c.Change(t, func(tx *store.Tx) error {
-			for _, n := range tx.Nodes() {
-				next := *n
-				next.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.Routing)}
-				tx.Update(&next)
-			}
-			return nil
-		})
 		go candidates.NewLoop(c.Store(), c, slog.New(slog.DiscardHandler)).Run(t.Context())
 		go func() {
 			for tick.Sleep(t.Context(), time.Second) {

@@ -102,7 +102,7 @@ func update(w http.ResponseWriter, r *http.Request, q request) error {
 		return err
 	}
 	err := q.change(r.Context(), func(v *store.View, a *store.Address) error {
-		if err := cmp.Or(applyUpdate(a, u), setHookTimeout(v, a, u.HookTimeout)); err != nil || len(u.AddConstraints) == 0 {
+		if err := cmp.Or(applyUpdate(a, u), setHookTimeout(a, u.HookTimeout)); err != nil || len(u.AddConstraints) == 0 {
 			return err
 		}
 		return checkHoldable(v, a)

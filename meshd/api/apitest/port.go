@@ -12,10 +12,9 @@ import (
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 )
 
-// OpenPort raises the cluster's level, and returns a new port for users on 127.0.0.1. Its certificate also has the names.
+// OpenPort returns a new port for users on 127.0.0.1. Its certificate also has the names.
 func (r *Rig) OpenPort(names ...string) string {
 	r.T.Helper()
-	r.Control.Upgrade(r.T)
 	p := &users.Port{Host: "127.0.0.1", Serve: r.Server.Serve, Open: func(uint16) error { return nil }, Log: slog.New(slog.DiscardHandler)}
 	detach, node := p.Attach(r.Control, "node1id"), httptest.NewServer(p)
 	r.T.Cleanup(func() { node.Close(); detach(); p.Wait() })

@@ -90,15 +90,6 @@ func TestSchedules(t *testing.T) {
 	b := backup.Schedule{Every: time.Hour, Recipients: string(key), S3: &backup.ObjectStore{
 		Endpoint: "https://s3.example.com", Region: "x", Bucket: "b", AccessKey: "reader", SecretKey: "opensesame", SessionToken: "opensesame too",
 	}}
-	if status, reply := call(http.MethodPost, "/mesh/backups/create", b); status != http.StatusBadRequest || !strings.Contains(reply, "level 2") {
-		t.Errorf("a session token at level 1: %d %s", status, reply)
-	}
-	r.Change(func(tx *store.Tx) error {
-		next := *tx.Cluster()
-		next.Level = store.LevelKinds
-		tx.Update(&next)
-		return nil
-	})
 	status, reply := call(http.MethodPost, "/mesh/backups/create", b)
 	var made struct{ ID string }
 	if err := json.Unmarshal([]byte(reply), &made); err != nil || status != http.StatusCreated {

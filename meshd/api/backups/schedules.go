@@ -35,13 +35,6 @@ func createSchedule(w http.ResponseWriter, r *http.Request, c member.Control) er
 	if err := backup.Check(b); err != nil {
 		return fault.Invalid("%v", err)
 	}
-	if b.S3 != nil && b.S3.SessionToken != "" {
-		var err error
-		c.Store().View(func(v *store.View) { err = v.Require("a session token", store.Need{Level: store.LevelKinds}) })
-		if err != nil {
-			return err
-		}
-	}
 	b.ID, b.Last = store.NewID(), store.BackupResult{}
 	err := changeSchedules(r, c, func(all []store.BackupSchedule) ([]store.BackupSchedule, error) {
 		if len(all) >= backup.MaxSchedules {

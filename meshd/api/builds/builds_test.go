@@ -36,14 +36,7 @@ func newRig(t *testing.T) *apitest.Rig {
 		s.Serve(l)
 		return nil
 	})
-	r := apitest.New(t, func(c *api.Config) { c.Engine, c.Images = socket, transfer.New(transfer.Config{}) })
-	r.Change(func(tx *store.Tx) error {
-		c := *tx.Cluster()
-		c.Level = store.LevelMarks
-		tx.Update(&c)
-		return nil
-	})
-	return r
+	return apitest.New(t, func(c *api.Config) { c.Engine, c.Images = socket, transfer.New(transfer.Config{}) })
 }
 
 func TestRefusals(t *testing.T) {

@@ -87,9 +87,6 @@ func add(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	w.Header().Set(audit.Object, req.Name)
 	var out report.Channel
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
-		if err := tx.Require("a channel for messages", store.Need{Level: store.LevelMarks}); err != nil {
-			return err
-		}
 		if tx.ChannelByName(req.Name) != nil {
 			return fault.New(http.StatusConflict, "channel %s already exists; to change it, remove it first", req.Name)
 		}

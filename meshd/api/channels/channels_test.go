@@ -13,7 +13,6 @@ import (
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/store"
 )
 
 func TestChannels(t *testing.T) {
@@ -39,13 +38,6 @@ func TestChannels(t *testing.T) {
 		return do("POST", "", report.AddChannel{ChannelSpec: s, URL: url})
 	}
 
-	add(spec{Name: "ops"}, url).Want(400, "level 3")
-	r.Change(func(tx *store.Tx) error {
-		next := *tx.Cluster()
-		next.Level = store.LevelMarks
-		tx.Update(&next)
-		return nil
-	})
 	add(spec{Name: url}, "ops").Want(400, "needs a name")
 	add(spec{Name: "ops"}, url+"%").Want(400, "malformed")
 	add(spec{Name: "ops", Stack: url}, url).Want(400, "one stack")

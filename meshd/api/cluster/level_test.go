@@ -13,16 +13,17 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/api/apitest"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 func TestLevel(t *testing.T) {
 	r := apitest.New(t)
-	upgrade := func(id string) {
+	setCapability := func(id string, to store.Level) {
 		r.Change(func(tx *store.Tx) error {
 			next := *tx.Node(id)
-			next.Description = store.WithVersion(next.Description, "1.2.3")
+			next.Description = store.WithVersion(next.Description, "0.7.0")
+			next.Description.Engine.Labels[label.Capability] = fmt.Sprint(to)
 			tx.Update(&next)
 			return nil
 		})
@@ -31,18 +32,28 @@ func TestLevel(t *testing.T) {
 		n := apitest.Decode[swarm.Node](r.Do("GET", "/nodes/node2", nil))
 		return r.Do("POST", fmt.Sprint("/nodes/node2/update?version=", n.Version.Index), `{"Role":"manager","Availability":"active"}`)
 	}
-	r.Do("GET", "/mesh/level", nil).Want(200, `{"Level":1,"Supported":4,"Obstacle":"upgrade meshd on node1"}`)
-	upgrade("node1id")
-	r.Do("GET", "/nodes/node1", nil).Want(200, `"mesh.version":"1.2.3"`)
-	r.Change(func(tx *store.Tx) error { tx.RaiseLevel(nil); return nil })
-	r.Do("GET", "/mesh/level", nil).Want(200, `{"Level":2,"Supported":4}`)
+	setLevel := func(to store.Level) {
+		r.Change(func(tx *store.Tx) error {
+			next := *tx.Cluster()
+			next.Level = to
+			tx.Update(&next)
+			return nil
+		})
+	}
+	setLevel(store.Floor)
+	setCapability("node1id", store.Floor)
+	setCapability("node2id", store.Floor)
+	r.Do("GET", "/nodes/node1", nil).Want(200, `"mesh.version":"0.7.0"`)
+	r.Do("GET", "/mesh/level", nil).Want(200, `{"Level":4,"Supported":5,"Obstacle":"upgrade meshd on node1"}`)
+	setCapability("node1id", store.Capability)
+	setLevel(store.Capability)
+	r.Do("GET", "/mesh/level", nil).Want(200, `{"Level":5,"Supported":5}`)
 	promote().Want(400, "node node2 cannot become a manager")
-	upgrade("node2id")
+	setCapability("node2id", store.Capability)
 	promote().Want(200, "")
 }
 
-// Below level 4, an earlier version could still become a manager, and then not issue certificates.
-func TestRSARootWaitsForItsLevel(t *testing.T) {
+func TestRotationToRSARoot(t *testing.T) {
 	old, _ := certs.NewCA()
 	key, _ := rsa.GenerateKey(rand.Reader, 2048)
 	root := &x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().AddDate(9, 0, 0)}
@@ -59,17 +70,7 @@ func TestRSARootWaitsForItsLevel(t *testing.T) {
 		c := *tx.Cluster()
 		c.RootCert, c.RootKey = old.CertPEM(), old.KeyPEM()
 		tx.Update(&c)
-		for _, n := range tx.Nodes() {
-			next := *n
-			next.Description = store.WithVersion(n.Description, "1.2.3")
-			next.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.RSARoot)}
-			tx.Update(&next)
-		}
 		return nil
 	})
-	for range store.LevelDevices - store.LevelFirst {
-		rotate().Want(400, "needs cluster level 4")
-		r.Change(func(tx *store.Tx) error { tx.RaiseLevel(nil); return nil })
-	}
 	rotate().Want(200, "")
 }

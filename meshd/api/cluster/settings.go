@@ -10,14 +10,12 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
@@ -68,7 +66,10 @@ func storeSettings(tx *store.Tx, want swarm.Spec, rotate map[string]bool) error 
 	if err := spec.CheckBinding(tx.View, want.Labels); err != nil {
 		return err
 	}
-	if err := volumes.CheckSwarmLabel(tx.View, want.Labels); err != nil {
+	if err := spec.RequireKnown(tx.View, label.OnCluster, old.Spec.Labels, want.Labels); err != nil {
+		return err
+	}
+	if err := volumes.CheckSwarmLabel(want.Labels); err != nil {
 		return err
 	}
 	labels, err := netpolicy.AdmitSwarm(tx.View, want.Labels)
@@ -84,11 +85,6 @@ func storeSettings(tx *store.Tx, want swarm.Spec, rotate map[string]bool) error 
 	next.Spec.CAConfig.ForceRotate = old.Spec.CAConfig.ForceRotate
 	if err := admission.RotateRoot(&next, spec.CAConfig); err != nil {
 		return err
-	}
-	if ca, err := certs.ParseCA([]byte(want.CAConfig.SigningCACert), []byte(want.CAConfig.SigningCAKey)); err == nil && ca.HasRSAKey() {
-		if err := tx.Require("a root with an RSA key", store.Need{Level: store.LevelDevices, Nodes: feature.RSARoot}); err != nil {
-			return err
-		}
 	}
 	admission.SetLock(&next, rotate["rotateManagerUnlockKey"])
 	if rotate["rotateWorkerToken"] {

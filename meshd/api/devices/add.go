@@ -131,13 +131,10 @@ func (a *addition) store(tx *store.Tx) error {
 	return nil
 }
 
-// supported returns an error that says what the cluster lacks for devices.
+// supported returns an error if a node lacks eBPF, which devices need.
 func supported(v *store.View) error {
-	if err := v.Require("a device", store.Need{Level: store.LevelDevices, Nodes: feature.Feature{Level: feature.Devices.Level}}); err != nil {
-		return err
-	}
 	for _, n := range v.Nodes() {
-		if !n.Supports(feature.Devices) {
+		if !n.Supports(feature.EBPF) {
 			return fault.Invalid("devices need the eBPF data path and load balancer on all nodes, and node %s has another", n.Hostname())
 		}
 	}

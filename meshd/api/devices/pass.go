@@ -77,7 +77,7 @@ func successor(v *store.View, d *store.Device, candidates []*store.Credential) (
 }
 
 // cutShort reports whether a device expires with a credential, before the requested time. Requested alone does not show that, since
-// older managers renew a device without changing it.
+// a stored device may have been renewed without a change of it.
 func cutShort(v *store.View, d *store.Device) bool {
 	return d.Requested.After(d.Expires) && slices.ContainsFunc(d.Credentials, func(id string) bool {
 		c := v.Credential(id)

@@ -18,7 +18,7 @@ func policyFindings(ctx context.Context, c member.Control) []doctor.Finding {
 	switch p, err := policies.List(ctx, c, policies.Query{IfUsed: true}); {
 	case err != nil:
 		return []doctor.Finding{{Check: "policy", Level: doctor.Unseen, Says: "cannot tell whether the rules are in force: " + err.Error()}}
-	case !p.Ignored && len(p.Missing) == 0 && len(p.Workloads)+len(p.Restricted) > 0:
+	case len(p.Missing) == 0 && len(p.Workloads)+len(p.Restricted) > 0:
 		return []doctor.Finding{{Check: "policy", Level: doctor.OK, Says: "all nodes concerned have acknowledged the rules"}}
 	}
 	return nil

@@ -83,7 +83,7 @@ func tryNodes(ctx context.Context, c member.Control, nodes []*store.Node, self s
 		if err != nil && !errors.Is(err, tunnel.ErrDown) { // the node's report already says that it is down
 			found = []doctor.Finding{{
 				Check: "containers", Level: doctor.Unseen, Says: fmt.Sprintf("skipped the DNS, egress and published-port checks: %v", err),
-				Advice: "see journalctl -u meshd there; a meshd of an older version cannot try them",
+				Advice: "see journalctl -u meshd there",
 			}}
 		}
 		out.found[order[i]] = found

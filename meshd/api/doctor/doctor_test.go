@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -44,21 +43,8 @@ func TestNodesThatTakeNoPart(t *testing.T) {
 	}
 }
 
-// The list is not stored at the level of this cluster.
-func TestHeldVersionLeavesAPortOpen(t *testing.T) {
-	_, c := membertest.New(t)
-	s := &store.Service{Hold: &store.Hold{Serving: 1}}
-	s.ID, s.Spec.Name = "webid", "web"
-	s.PreviousSpec = &swarm.ServiceSpec{EndpointSpec: &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: 80}}}}
-	c.Create(t, s)
-	if found := new(Handlers).clusterFindings(t.Context(), c, nil, nil); !strings.Contains(fmt.Sprint(found), "service/web has not started") {
-		t.Errorf("found %+v, want the held service", found)
-	}
-}
-
 func TestProblemsCountOnceUnlessSilenced(t *testing.T) {
 	_, c := membertest.New(t)
-	c.Upgrade(t)
 	c.Silent = []string{"two"}
 	c.Create(t, membertest.SwarmNode("two", "two", swarm.NodeRoleManager, swarm.NodeStateDown),
 		&store.Problem{ID: "a", Subject: store.Subject{ID: "two"}, Check: "node", Severity: store.SeverityError, Cause: "two is down"},

@@ -9,10 +9,8 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/policies"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/problems"
-	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -59,9 +57,6 @@ func (h *Handlers) clusterFindings(ctx context.Context, c member.Control, nodes 
 	case len(silent) == 0 || slices.ContainsFunc(silent, func(id string) bool { return !l.has("node", id) }):
 		out = append(out, f)
 	}
-	if level < store.LevelMarks {
-		out = append(out, askJudges(ctx, c, l)...)
-	}
 	if !l.has("level", "") {
 		out = append(out, doctor.Finding{Check: "level", Level: doctor.OK, Says: fmt.Sprintf("the swarm is at level %d", level)})
 	}
@@ -80,27 +75,8 @@ func findingOf(p report.OpenProblem) doctor.Finding {
 	case !p.SilencedUntil.IsZero():
 		f.Level, f.Says = doctor.OK, "silenced until "+p.SilencedUntil.Format(time.RFC3339)+": "+f.Says
 		f.Advice = "to end the silence: meshctl problem unsilence " + p.ID
-	case p.Reason == report.ReasonIncomplete:
-		f.Level = doctor.Unseen
 	case p.Severity == string(store.SeverityNote):
 		f.Level = doctor.OK
 	}
 	return f
-}
-
-// askJudges runs the judges that a list lacks while it is not stored.
-func askJudges(ctx context.Context, c member.Control, l list) (out []doctor.Finding) {
-	found := judge.Case{Now: time.Now()}
-	for _, j := range policies.Judges(c) {
-		if err := j.Ask(ctx, &found); err != nil {
-			out = []doctor.Finding{{Check: "access", Level: doctor.Unseen, Says: "cannot tell whether all restrictions are in force: " + err.Error()}}
-		}
-	}
-	for _, f := range found.Findings {
-		if i := slices.IndexFunc(l, func(p report.OpenProblem) bool { return slices.Contains(f.CausedBy, p.ID) }); i >= 0 && l[i].Severity != string(store.SeverityNote) {
-			f.Severity = store.SeverityNote // only its cause counts
-		}
-		out = append(out, findingOf(report.OpenProblem{Check: f.Check, Severity: string(f.Severity), Summary: f.Cause, Advice: f.Advice}))
-	}
-	return out
 }

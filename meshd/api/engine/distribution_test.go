@@ -17,7 +17,7 @@ func TestUnreachableRegistry(t *testing.T) {
 		time.Sleep(2100 * time.Millisecond)
 		wire.Reply(w, http.StatusInternalServerError, map[string]string{"message": "dial tcp: i/o timeout"})
 	}
-	r.Do("GET", "/v1.51/distribution/a/b:1/json", nil).Want(500, "i/o timeout")
+	r.Do("GET", "/v1.51/distribution/a/b:1/json", nil).Want(200, "sha256:1") // the local image
 	r.Engine.Registry = func(w http.ResponseWriter) {
 		wire.Reply(w, http.StatusOK, map[string]any{"Descriptor": map[string]any{"digest": "sha256:2"}})
 	}

@@ -1,5 +1,5 @@
-// Package enter checks the requests by which deployers reach tasks and volumes. A node sees only the manager that passes a request on, and
-// may be of an earlier version, so the manager checks each target.
+// Package enter checks the requests by which deployers reach tasks and volumes. A node sees only the manager that passes a request on,
+// so the manager checks each target.
 package enter
 
 import (

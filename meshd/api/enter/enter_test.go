@@ -25,7 +25,6 @@ var deployer = access.User{Name: "ci", Role: access.Deployer, Stacks: []string{"
 // newRig returns a manager whose node checks nothing and echoes requests. Each container and its exec have the name of their service as ID.
 func newRig(t *testing.T) *apitest.Rig {
 	r := apitest.New(t)
-	r.Control.Upgrade(t)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if exec, found := strings.CutPrefix(r.URL.Path, "/engine/exec/"); found {
 			id, privileged := strings.CutSuffix(strings.TrimSuffix(exec, "/json"), "+privileged")

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -64,10 +63,6 @@ func TestLabelThatWouldNotLimitIsRefused(t *testing.T) {
 			fmt.Sprintf(`{"Name":"a","Labels":{%s},"TaskTemplate":{"ContainerSpec":{"Image":"a","Labels":{%s},"Mounts":[{"Target":"/a",%s}]}}}`, service, container, mount))
 	}
 	const viewer, socket = `"mesh.api":"viewer"`, `"Type":"bind","Source":"/var/run/docker.sock"`
-	if a := create("", viewer, socket); !strings.Contains(string(a.Body), "level 3") {
-		t.Errorf("got %s, want a refusal below level 3", a.Body)
-	}
-	r.Control.Upgrade(t)
 	create(viewer, "", socket).Want(400, "deploy.labels")
 	for _, role := range []string{"", "Viewer", "admin"} {
 		create("", `"mesh.api":"`+role+`"`, socket).Want(400, "the only role")

@@ -54,11 +54,8 @@ func dial(ctx context.Context, nodes http.RoundTripper, t task, port uint16) (ne
 	}
 	defer resp.Body.Close()
 	reason, _ := io.ReadAll(io.LimitReader(resp.Body, maxReason)) // the status is enough
-	switch resp.StatusCode {
-	case statusRefused:
+	if resp.StatusCode == statusRefused {
 		return nil, refusal{fmt.Errorf("nothing listens on port %d", port)}
-	case http.StatusNotFound:
-		return nil, refusal{errors.New("forwarding needs a newer meshd on that node")}
 	}
 	return nil, fmt.Errorf("%w: %q", tunnel.StatusError(resp), strings.TrimSpace(string(reason)))
 }

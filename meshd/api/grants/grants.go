@@ -64,7 +64,7 @@ func change(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) (err error) {
 		old := tx.Stack(req.Stack)
 		s := new(*cmp.Or(old, &store.Stack{Name: req.Stack}))
-		if err := cmp.Or(tx.Require("a grant", store.Need{Level: store.LevelMarks}), apply(tx.View, s, req)); err != nil {
+		if err := apply(tx.View, s, req); err != nil {
 			return err
 		}
 		out = describe(tx.View, s)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/pinning"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -54,9 +53,6 @@ func named(next member.ManagerHandler) member.ManagerHandler {
 func (h Handlers) pin(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	var request report.PinRequest
 	if err := wire.DecodeBody(w, r, &request); err != nil {
-		return err
-	}
-	if err := lookup.View(c.Store(), pinning.Supported); err != nil {
 		return err
 	}
 	refs, err := pinAll(r.Context(), c, request.Images, h.Pins.Preview) // so that none is recorded if one is refused

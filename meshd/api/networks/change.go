@@ -109,7 +109,7 @@ func (h *Handlers) overlayCreate(w http.ResponseWriter, r *http.Request, c membe
 				return err
 			}
 		}
-		if err := cmp.Or(spec.CheckFloating(n.Spec.IPAMOptions, tx.Addresses()), spec.CheckMulticast(tx.View, req)); err != nil {
+		if err := spec.CheckFloating(n.Spec.IPAMOptions, tx.Addresses()); err != nil {
 			return err
 		}
 		if err := ranges.CheckSubnets(tx.View, n.Spec.IPAMOptions); err != nil {

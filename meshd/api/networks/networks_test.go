@@ -97,7 +97,6 @@ func TestNetworkCreate(t *testing.T) {
 // TestNoFreeSubnet checks that a network is removed and the client gets an error if the allocator has no free subnet.
 func TestSubnetWithFloatingAddress(t *testing.T) {
 	r := apitest.New(t)
-	r.Change(func(tx *store.Tx) error { c := *tx.Cluster(); c.Level = store.LevelKinds; tx.Update(&c); return nil })
 	a := &store.Address{}
 	a.Addr = netip.MustParseAddr("10.12.0.1")
 	r.Create(a)

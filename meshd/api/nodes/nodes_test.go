@@ -39,8 +39,8 @@ func TestNodes(t *testing.T) {
 	r.Do("DELETE", "/nodes/node2", nil).Want(400, "is not down and can't be removed")
 	r.Do("DELETE", "/nodes/node2?force=1", nil).Want(200, "")
 	r.Control.Store().View(func(v *store.View) {
-		if v.Node("node2id") != nil || v.Cluster().BlockedNodes["node2id"].IsZero() {
-			t.Errorf("the removed node is not blocked: %v", v.Cluster().BlockedNodes)
+		if v.Node("node2id") != nil || !v.Blocked("node2id") {
+			t.Error("the removed node is not blocked")
 		}
 	})
 	r.Create(membertest.SwarmNode("x1", "twin", swarm.NodeRoleWorker, swarm.NodeStateDown), membertest.SwarmNode("x2", "twin", swarm.NodeRoleWorker, swarm.NodeStateDown))

@@ -6,17 +6,10 @@ import (
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/apitest"
-	"github.com/meshd/meshd/orchestrator/store"
 )
 
 func TestDeployersPinOnlyTheirImages(t *testing.T) {
 	r := rig{newRig(t, missing).As(access.User{Role: access.Deployer, Stacks: []string{"shop"}})}
-	r.Change(func(tx *store.Tx) error {
-		c := *tx.Cluster()
-		c.Level = store.LevelMarks
-		tx.Update(&c)
-		return nil
-	})
 	own, other := image("a", `,"RepoTags":["shop_web:1"]`), image("b", `,"RepoTags":["blog_web:1"]`)
 	r.Engine.Built = map[string]string{"shop_web:1": own, digest("a"): own, "blog_web:1": other, digest("b"): other}
 	pin := func(name, letter string) apitest.Response {

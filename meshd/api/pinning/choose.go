@@ -59,12 +59,9 @@ func choose(v *store.View, n sources.Name, own *ownImage, self string, failed *e
 	if own == nil && last == nil {
 		return choice{}
 	}
-	unpinned := "is not pinned to the local image " + n.Tagged() + ": "
-	if err := Supported(v); err != nil && last == nil { // a pinned tag stays so when an old node joins
-		return choice{note: unpinned + err.Error()}
-	}
 	if mayDowngrade(v, n, own, last, failed) {
-		return choice{note: unpinned + `the registry may have a newer one; to deploy it all the same, first run "meshctl image push --cluster ` + n.Tagged() + `"`}
+		return choice{note: "is not pinned to the local image " + n.Tagged() +
+			`: the registry may have a newer one; to deploy it all the same, first run "meshctl image push --cluster ` + n.Tagged() + `"`}
 	}
 	var o *store.Image
 	origin, instead := self, ""

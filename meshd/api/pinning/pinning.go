@@ -32,7 +32,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -131,7 +130,7 @@ func (p *Pinner) describe(ctx context.Context, c member.Control, name, id string
 	}
 	c.Store().View(func(v *store.View) {
 		o = own.record(v, n, self)
-		err = cmp.Or(Supported(v), CheckPlatform(v, n, o))
+		err = CheckPlatform(v, n, o)
 	})
 	return Image{Ref: n.Tagged() + "@" + o.Digest, Platforms: sources.Platforms(o)}, o, err
 }
@@ -175,11 +174,6 @@ func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.Service
 		return nil
 	})
 	return []string{fmt.Sprintf("service %s %s", s.Name, ch.note)}, err
-}
-
-// Supported returns an error if some nodes could not fetch an image from the others.
-func Supported(v *store.View) error {
-	return v.Require("deploying an image without a registry", store.Need{Level: store.LevelKinds, Nodes: feature.ImageTransfer})
 }
 
 // CheckPlatform returns an error if no node can run an image.

@@ -38,12 +38,8 @@ type rig struct{ *apitest.Rig }
 func newRig(t *testing.T, registry string) rig {
 	r := rig{apitest.New(t)}
 	r.Change(func(tx *store.Tx) error {
-		c := *tx.Cluster()
-		c.Level = store.LevelKinds
-		tx.Update(&c)
 		for _, n := range tx.Nodes() {
 			next := *n
-			next.Description = store.WithVersion(n.Description, "test")
 			next.Description.Platform = swarm.Platform{OS: "linux", Architecture: "x86_64"}
 			tx.Update(&next)
 		}
@@ -135,7 +131,6 @@ func TestWhichImage(t *testing.T) {
 		"equal rebuild":          {registry: denied, own: built, before: func(r rig) { equal(r); kept(r) }, want: "b", says: "local"},
 		"rebuild after a prune":  {registry: denied, own: built, before: equal, want: "a", says: "local"},
 		"other configuration":    {registry: denied, own: built, before: func(r rig) { other(r); kept(r) }, want: "a", says: "local"},
-		"old worker":             {registry: denied, own: built, before: func(r rig) { r.Create(&store.Node{Node: swarm.Node{ID: "old"}}) }, says: "upgrade old"},
 	} {
 		t.Run(title, func(t *testing.T) {
 			r, name := newRig(t, tt.registry), cmp.Or(tt.name, "app:1")

@@ -191,7 +191,6 @@ func addMember(out *report.Policy, v *store.View, review *netpolicy.Review, m *n
 	case label.OfPolicy(m.Labels) == nil:
 		return
 	}
-	out.Ignored = out.Ignored || !p.Closed() && netpolicy.Asks(m.Labels)
 	_, w.Origin = m.Mode(v)
 	w.From, w.To, w.Warnings = rulesOf(review, m, p.From, true), rulesOf(review, m, p.To, false), m.Warnings(v)
 	out.Workloads = append(out.Workloads, w)

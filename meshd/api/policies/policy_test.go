@@ -41,8 +41,6 @@ func TestPolicyNeedsNodesThatEnforceIt(t *testing.T) {
 		r.Do("POST", "/mesh/policy/network/deny?name=front", nil).Want(status, text)
 		r.Do("POST", "/mesh/policy/restrict", `{"Add":["192.0.2.0/24"]}`).Want(status, text)
 	}
-	try(400, "network policy needs cluster level 2")
-	r.Control.Upgrade(t)
 	try(400, "node node1 has service shop_web, but cannot enforce")
 	r.Do("GET", "/mesh/policy", nil).Want(200, `{"Workloads":[]}`)
 	r.Do("POST", "/mesh/policy/stack/deny?name=other", nil).Want(200, "")
@@ -58,7 +56,6 @@ func TestPolicyNeedsNodesThatEnforceIt(t *testing.T) {
 
 func TestInvalidPolicy(t *testing.T) {
 	r := policyRig(t)
-	r.Control.Upgrade(t)
 	deployInShop(r, "web", "front", `"mesh.allow.to":"db:0",`).Want(400, "label mesh.allow.to")
 	deployInShop(r, "web", "front", `"mesh.policy":"on",`).Want(400, "unknown mode")
 	deployInShop(r, "agent", "host", `"mesh.policy":"audit",`).Want(400, "on network host cannot have")
@@ -77,7 +74,6 @@ func TestInvalidPolicy(t *testing.T) {
 
 func TestPolicyList(t *testing.T) {
 	r := policyRig(t)
-	r.Control.Upgrade(t)
 	r.Control.LoseAcknowledgement("shop_web")
 	const silent = `"Missing":[{"ID":"node2id","Hostname":"node2","Reason":"silent"}]`
 	r.Do("GET", "/mesh/policy?name=shop&if-used=1", nil).Want(200, `{"Workloads":[]}`)
@@ -99,7 +95,6 @@ func TestPolicyList(t *testing.T) {
 
 func TestPolicyNamesDownNodeWithoutTasks(t *testing.T) {
 	r := policyRig(t)
-	r.Control.Upgrade(t)
 	deployInShop(r, "web", "front", `"mesh.allow.to":"none",`).Want(200, "")
 	var n store.Node
 	n.ID, n.Description.Hostname, n.Status.State = "node9id", "node9", swarm.NodeStateDown
@@ -110,7 +105,6 @@ func TestPolicyNamesDownNodeWithoutTasks(t *testing.T) {
 // Some clients send a spec without the labels.
 func TestSwarmUpdateKeepsPolicy(t *testing.T) {
 	r := apitest.New(t)
-	r.Control.Upgrade(t)
 	r.Do("POST", "/mesh/policy/stack/deny?name=shop", nil).Want(200, "")
 	r.Do("POST", "/mesh/policy/restrict", `{"Add":["192.0.2.1"]}`).Want(200, "")
 	r.Do("POST", fmt.Sprint("/swarm/update?version=", apitest.Decode[swarm.Swarm](r.Do("GET", "/swarm", nil)).Version.Index), `{}`).Want(200, "")
@@ -118,12 +112,4 @@ func TestSwarmUpdateKeepsPolicy(t *testing.T) {
 	r.Do("POST", "/mesh/policy/stack/allow?name=shop", nil).Want(200, "")
 	r.Do("POST", "/mesh/policy/restrict", `{"Remove":["192.0.2.1"]}`).Want(200, "")
 	r.Do("GET", "/swarm", nil).Want(200, `"Labels":{}`)
-}
-
-func TestLabelsOfOlderManager(t *testing.T) {
-	r := policyRig(t)
-	s := *r.Control.Service("shop_web")
-	s.Spec.Labels = map[string]string{"mesh.allow.to": "none"}
-	r.Change(func(tx *store.Tx) error { tx.Update(&s); return nil })
-	r.Do("GET", "/mesh/policy", nil).Want(200, `"Ignored":true`)
 }

@@ -27,7 +27,6 @@ func specWith(version string) (s swarm.ServiceSpec) {
 
 func TestSettingsAndHistoryHidePasswords(t *testing.T) {
 	_, c := membertest.New(t)
-	c.Upgrade(t)
 	secret := &store.Secret{}
 	secret.ID, secret.Spec.Name, secret.Spec.Data = "s", "api_key", []byte("sesame-stored")
 	storetest.Create(t, c.Store(), c, secret, &store.Revision{Digest: "1", Spec: specWith("1")}, &store.Revision{Digest: "2", Spec: specWith("2")})

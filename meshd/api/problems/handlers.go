@@ -55,9 +55,6 @@ func silence(w http.ResponseWriter, r *http.Request, c member.Control, by string
 	}
 	out := report.Silence{Until: time.Now().Add(d).UTC()}
 	if err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
-		if err := tx.Require("silencing a problem", store.Need{Level: store.LevelMarks}); err != nil {
-			return err
-		}
 		p, err := byPrefix(tx.Visible().Problems(), "open problem", r.PathValue("id"))
 		if err != nil {
 			return err

@@ -18,7 +18,6 @@ func list(r *apitest.Rig, query string) report.Problems {
 
 func withProblems(t *testing.T) *apitest.Rig {
 	r := apitest.New(t)
-	r.Control.Upgrade(t)
 	s := &store.Service{}
 	s.ID, s.Spec.Name, s.Spec.Labels = "db", "shop_db", map[string]string{store.StackLabel: "shop"}
 	r.Create(s, &store.Problem{ID: "abcd2", Severity: store.SeverityWarning}, &store.Problem{
@@ -38,12 +37,6 @@ func TestListOfAStack(t *testing.T) {
 	if got := list(r, "?stack=shop"); len(got) != 2 || got[0].Reason != report.ReasonNoLeader {
 		t.Errorf("got %+v, want the lack of a leader first", got)
 	}
-}
-
-func TestListThatIsNotStored(t *testing.T) {
-	r := apitest.New(t)
-	r.Do("GET", path, nil).Want(200, report.ReasonIncomplete)
-	r.Do("POST", path+"/abcd/silence", `{"For":"2h"}`).Want(400, "needs cluster level 3")
 }
 
 func TestSilence(t *testing.T) {

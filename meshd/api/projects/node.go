@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -72,11 +71,8 @@ func serve[In, Out any](calls *http.ServeMux, name string, do func(context.Conte
 
 // call sends a request to a node, which may be nil.
 func call[Out any](ctx context.Context, c member.Control, n *store.Node, name string, in any) (none Out, _ error) {
-	switch {
-	case !placement.Reached(n):
+	if !placement.Reached(n) {
 		return none, tunnel.ErrDown
-	case !n.Supports(feature.Compose):
-		return none, errors.New(project.TooOld)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+n.ID+project.Path+name, bytes.NewReader(wire.Encoded(in)))
 	if err != nil {
@@ -87,9 +83,7 @@ func call[Out any](ctx context.Context, c member.Control, n *store.Node, name st
 		return none, err
 	}
 	defer res.Body.Close()
-	if res.StatusCode == http.StatusNotFound {
-		return none, errors.New(project.TooOld)
-	} else if res.StatusCode != http.StatusOK {
+	if res.StatusCode != http.StatusOK {
 		return none, tunnel.StatusError(res)
 	}
 	var out result[Out]

@@ -15,16 +15,12 @@ import (
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // create stores the task of a command with its template, and returns warnings.
 func create(tx *store.Tx, id, service string, req report.RunRequest) ([]string, error) {
-	if err := tx.Require("a one-off command", store.Need{Level: store.LevelMarks, Nodes: feature.OneOff}); err != nil {
-		return nil, err
-	}
 	s, err := lookup.Service(tx.View, service)
 	if err != nil {
 		return nil, err

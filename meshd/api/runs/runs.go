@@ -32,7 +32,7 @@ const (
 	removeTimeout = 5 * time.Second
 )
 
-// Routes returns the routes of one-off commands. A request with a template has a route of its own, because earlier versions would ignore that.
+// Routes returns the routes of one-off commands. A request with a template has a route of its own.
 func Routes(n member.Node, pins *pinning.Pinner) []wire.Route {
 	create := member.Streaming(n, func(w http.ResponseWriter, r *http.Request, c member.Control) error { return run(w, r, c, pins) })
 	return []wire.Route{

@@ -25,9 +25,6 @@ func (h payloadHandlers) changed(p payload) bool {
 // save stores the changed spec of a payload. Other data becomes a new version.
 func (h payloadHandlers) save(tx *store.Tx, p payload) error {
 	if h.changed(p) {
-		if err := tx.Require("changing the data of "+h.kind+" "+p.spec.Name, store.Need{Level: store.LevelKinds}); err != nil {
-			return err
-		}
 		if err := spec.ValidateSecret(h.kind, h.maxSize, p.spec); err != nil {
 			return err
 		}

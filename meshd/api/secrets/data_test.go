@@ -24,8 +24,6 @@ func TestNewData(t *testing.T) {
 		return r.Do("POST", "/services/create", fmt.Sprintf(
 			`{%s,"TaskTemplate":{"ContainerSpec":{"Image":"app","Secrets":[{"SecretID":%q,"SecretName":"key","File":{"Name":"f"}}]}}}`, fields, id))
 	}
-	set("two").Want(400, "needs cluster level 2")
-	r.Control.Upgrade(t)
 	set("").Want(400, "larger than 0")
 	set(strings.Repeat("x", limits.Secret+1)).Want(400, "less than")
 	set("{{").Want(400, "secret key")

@@ -231,7 +231,7 @@ func (h payloadHandlers) update(w http.ResponseWriter, r *http.Request, c member
 		switch {
 		case want.Name != p.spec.Name:
 			return fault.Invalid("only updates to Labels are allowed: the name of %s cannot change", p.spec.Name)
-		case want.Data == nil, tx.Level() < store.LevelKinds && slices.Equal(want.Data, p.spec.Data):
+		case want.Data == nil:
 		case stack != "" && stack == want.Labels[store.StackLabel]:
 			p.spec.Data, p.spec.Templating = want.Data, want.Templating
 		case stack != "" && want.Labels[store.StackLabel] != "" && (!slices.Equal(want.Data, p.spec.Data) ||

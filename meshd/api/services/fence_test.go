@@ -6,13 +6,11 @@ import (
 	"github.com/meshd/meshd/meshd/api/apitest"
 )
 
-func TestFenceIsRefusedWithEarlierNodes(t *testing.T) {
+func TestFenceIsASwitch(t *testing.T) {
 	r := apitest.New(t)
 	service := func(value string) string {
 		return `{"Name":"db","Labels":{"mesh.fence":"` + value + `"},"TaskTemplate":{"ContainerSpec":{"Image":"postgres"}}}`
 	}
 	r.Do("POST", "/services/create", service("maybe")).Want(400, "must be true or false")
-	r.Do("POST", "/services/create", service("yes")).Want(400, "label mesh.fence needs a newer meshd on all nodes")
-	r.Do("POST", "/services/create", service("true")).Want(400, "label mesh.fence needs a newer meshd on all nodes: upgrade node1, node2")
-	r.Do("POST", "/services/create", service("false")).Want(201, "")
+	r.Do("POST", "/services/create", service("yes")).Want(201, "")
 }

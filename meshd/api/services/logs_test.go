@@ -2,6 +2,7 @@ package services_test
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -49,6 +50,11 @@ func createServiceWithLogs(r *apitest.Rig, lines fakeLogs) {
 	}
 	mux := http.NewServeMux()
 	logs.Register(mux, lines)
+	logs.RegisterSearch(mux, func(ctx context.Context, q logs.Query, found func([]logs.Service) error, emit func(logs.Entry) error) error {
+		return errors.Join(found(nil), logs.ReadMatches(ctx, lines, "task2", q.Options, func(l logs.Line) error {
+			return emit(logs.Entry{Line: l, Origin: logs.Origin{Slot: 2}})
+		}))
+	})
 	server := httptest.NewServer(mux)
 	r.T.Cleanup(server.Close)
 	r.Control.Tunnels = membertest.Tunnels{"node1id": server.Listener.Addr().String()}
@@ -142,8 +148,9 @@ func TestSearchLogs(t *testing.T) {
 	r := apitest.New(t)
 	createServiceWithLogs(r, someLines())
 	got := string(r.Do("GET", "/mesh/logs?service=web&grep=^t&until=1777636803", nil).Want(200, "").Body)
-	if strings.Count(got, `"Text"`) != 1 || !strings.Contains(got, `"Replica":"2","Text":"two"`) || !strings.Contains(got, "keeps no logs of removed tasks") {
-		t.Errorf("got %s, want one line and a warning about the node's version", got)
+	if strings.Count(got, `"Text"`) != 1 || !strings.Contains(got, `"Replica":"2","Text":"two"`) ||
+		!strings.Contains(got, "node2id is not connected") {
+		t.Errorf("got %s, want one line and an error about node2", got)
 	}
 	for query, want := range map[string]string{
 		"service=": "name a stack", "stack=a&grep=(": "missing closing", "stack=a&until=x": "seconds since", "stack=a&since=2&until=1": "earlier", "stack=a&tail=x": "tail",

@@ -11,7 +11,6 @@ import (
 // Errors go to the audit log, and to the logs of CI.
 func TestErrorsQuoteNoPasswords(t *testing.T) {
 	r := apitest.New(t)
-	r.Control.Upgrade(t)
 	const volume = `,"Mounts":[{"Type":"volume","Target":"/v","VolumeOptions":{"DriverConfig":{"Options":{"login":%q}}}}]`
 	for _, c := range []struct{ labels, container, task, names string }{
 		{labels: `,"mesh.http.users":"ann:sesame"`, names: "mesh.http.users"},

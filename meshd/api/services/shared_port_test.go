@@ -33,8 +33,6 @@ func TestOnePortOnTwoAddresses(t *testing.T) {
 		})
 	}
 	create(on("a", "192.0.2.10")).Want(201, "")
-	create(on("b", "192.0.2.11")).Want(400, "needs cluster level 2")
-	r.Control.Upgrade(t)
 	create(on("b", "192.0.2.11")).Want(201, "")
 	create(on("c", "")).Want(400, "different addresses")
 	update(on("b", "192.0.2.0/24"), "").Want(400, "already in use by service 'a'")

@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Translated routes follow the swarm's setting, other services and upgrades.
+// Translated routes follow the swarm's setting and other services.
 func TestLabelsForTraefik(t *testing.T) {
 	r := apitest.New(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -48,33 +48,18 @@ func TestLabelsForTraefik(t *testing.T) {
 			t.Fatalf("%s has the labels %v, want %s=%s", name, inspect(name).Spec.Labels, setting, want)
 		}
 	}
-	r.Create(&store.Node{Node: swarm.Node{ID: "of-level-1"}})
 
 	shop := service("shop", "routers.shop.rule=Host(`a.example`)", "routers.shop.middlewares=office")
 	r.Do("POST", "/services/create", shop).Want(201, "")
-	old := &store.Service{Service: swarm.Service{ID: "oldid", Spec: service("old", "routers.old.rule=Host(`b.example`)", "routers.old.entrypoints=vpn")}}
-	old.Spec.Labels["mesh.http.traefik-1.host"] = "b.example" // level 1 ignored the entry point
-	r.Create(old)
-	await("old", "allow", "0.0.0.0/32")
 	await("shop", "host", "") // the swarm's setting is off
 
 	r.Change(func(tx *store.Tx) error {
 		next := *tx.Cluster()
-		next.Spec.Labels, next.Level = map[string]string{"mesh.traefik": "on"}, store.LevelKinds
+		next.Spec.Labels = map[string]string{"mesh.traefik": "on"}
 		tx.Update(&next)
 		return nil
 	})
-	await("shop", "allow", "0.0.0.0/32")
 	blog := service("blog", "routers.all.rule=Host(`c.example`)", "routers.login.rule=Host(`c.example`) && PathPrefix(`/login`)", "routers.login.middlewares=x@file")
-	r.Do("POST", "/services/create", blog).Want(400, "newer meshd on all nodes")
-	r.Change(func(tx *store.Tx) error {
-		for _, n := range tx.Nodes() {
-			next := *n
-			next.Description = store.WithVersion(n.Description, "new")
-			tx.Update(&next)
-		}
-		return nil
-	})
 	await("shop", "block", "true")
 	r.Do("POST", "/services/create", blog).Want(201, "is closed")
 
@@ -94,7 +79,25 @@ func TestLabelsForTraefik(t *testing.T) {
 
 	r.Do("POST", "/services/create", service("pause", "routers.pause.rule=Host(`a.example`)", "routers.pause.priority=999")).Want(201, "")
 	await("shop", "host", "")
-	r.Create(&store.Node{Node: swarm.Node{ID: "joining"}})
 	r.Do("DELETE", "/services/pause", nil).Want(200, "")
 	await("shop", "block", "true")
+}
+
+// A stored route may have the reduced form for the first proxy, which closes it.
+func TestNewLeaderTranslatesStoredRoutes(t *testing.T) {
+	r := apitest.New(t)
+	s := &store.Service{}
+	s.ID, s.Spec.Name, s.Spec.Labels = "shopid", "shop", map[string]string{
+		"traefik.enable": "true", "traefik.http.routers.shop.rule": "Host(`a.example`) && Path(`/x`)",
+		"mesh.http.traefik-1.host": "a.example", "mesh.http.traefik-1.path": "/x", "mesh.http.traefik-1.allow": "0.0.0.0/32",
+	}
+	r.Create(s)
+	loop := stored.NewLoop(r.Control.Store(), r.Control, slog.New(slog.DiscardHandler))
+	r.Control.Store().View(loop.Reset)
+	if _, err := loop.Round(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := r.Control.Service("shop").Spec.Labels; got["mesh.http.traefik-1.match"] != "exact" || got["mesh.http.traefik-1.allow"] != "" {
+		t.Errorf("got the labels %v, want an open route for the exact path", got)
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -21,7 +20,7 @@ func CheckBinding(v *store.View, labels map[string]string) error {
 		if _, err := web.ParseBinding(name, s.Spec.Data); err != nil {
 			return fault.Invalid("label %s: %v", label.ACMEBinding, err)
 		}
-		return v.Require("external account binding", store.Need{Level: store.LevelKinds, Nodes: feature.ExtendedHTTP}) // any node may order
+		return nil
 	}
 	return fault.Invalid("label %s: must be the name of an existing secret", label.ACMEBinding) // the value may be the key itself
 }

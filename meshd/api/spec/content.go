@@ -17,7 +17,6 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -68,7 +67,6 @@ func checkProxySecret(v *store.View, name string, data []byte) error {
 			return fault.Invalid("%v", err)
 		}
 	}
-	used := false
 	for _, s := range v.Services() {
 		routes, _ := route.Parse(s.Spec.Labels) // the proxy ignores invalid ones, too
 		if s.Hold != nil {
@@ -95,13 +93,10 @@ func checkProxySecret(v *store.View, name string, data []byte) error {
 			default:
 				continue
 			}
-			if used = true; err != nil {
+			if err != nil {
 				return fault.Invalid("the HTTP route of service %s cannot use the new data of secret %s: %v", s.Spec.Name, name, err)
 			}
 		}
 	}
-	if !used {
-		return nil
-	}
-	return v.Require("changing a secret of the HTTP proxy", store.Need{Nodes: feature.ExtendedHTTP}) // others would not notice
+	return nil
 }

@@ -20,7 +20,6 @@ import (
 	"github.com/meshd/meshd/meshd/web/traefik"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/publish"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -34,7 +33,7 @@ func checkHTTP(v *store.View, s *swarm.ServiceSpec, selfID string, translated ma
 	if stored != nil && maps.Equal(plan.HTTPLabels(stored.Spec.Labels), plan.HTTPLabels(s.Labels)) {
 		return nil
 	}
-	if err := checkRoutes(v, plan.HTTPLabels(s.Labels)); err != nil {
+	if err := checkRoutes(plan.HTTPLabels(s.Labels)); err != nil {
 		return err
 	}
 	for _, name := range route.Secrets(s.Labels) {
@@ -65,8 +64,8 @@ func checkHTTP(v *store.View, s *swarm.ServiceSpec, selfID string, translated ma
 	return nil
 }
 
-// checkRoutes returns an error if the labels of routes are invalid, or if a node is too old to obey them.
-func checkRoutes(v *store.View, labels map[string]string) error {
+// checkRoutes returns an error if the labels of routes are invalid.
+func checkRoutes(labels map[string]string) error {
 	routes, err := route.Parse(labels)
 	if err != nil {
 		return fault.Invalid("%v", err)
@@ -81,9 +80,6 @@ func checkRoutes(v *store.View, labels map[string]string) error {
 		if publish.ToDevices(r.Publish) && slices.ContainsFunc(r.Hosts, func(host string) bool { return strings.Contains(host, "*") }) {
 			return fault.Invalid("label %s=%s: devices cannot resolve a wildcard; list the host names", label.HTTPPublish, r.Publish)
 		}
-	}
-	if l := label.NewerHTTP(labels); l != "" {
-		return v.Require("label "+l, store.Need{Level: store.LevelKinds, Nodes: feature.ExtendedHTTP})
 	}
 	return nil
 }

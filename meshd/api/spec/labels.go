@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/leader/reaper"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 )
 
@@ -61,28 +60,3 @@ func validateProtocols(s *swarm.ServiceSpec) error {
 }
 
 func errorOf[T any](_ T, err error) error { return err }
-
-// requireFeatures returns an error that names the nodes to upgrade if a service begins to use a label that they would ignore. old is nil
-// for a new service.
-func requireFeatures(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
-	if placement.Viewer(s.TaskTemplate.ContainerSpec) { // the scheduler avoids earlier workers, and the level rules out earlier managers
-		if err := v.Require("container label "+label.API, store.Need{Level: store.LevelMarks}); err != nil {
-			return err
-		}
-	}
-	if s.Labels[label.Protocol] != "" && (old == nil || old.Spec.Labels[label.Protocol] == "") {
-		// Below that level, nodes may go back to a version that would leave calls redirected.
-		if err := v.Require("label "+label.Protocol, store.Need{Level: store.LevelMarks}); err != nil {
-			return err
-		}
-	}
-	for _, l := range label.Needing(s.Labels) {
-		if l.Parser != "" || old != nil && l.UsedBy(old.Spec.Labels) {
-			continue
-		}
-		if err := v.Require("label "+l.Name, store.Need{Level: store.Level(l.Needs.Level), Nodes: l.Needs}); err != nil {
-			return err
-		}
-	}
-	return nil
-}

@@ -101,14 +101,6 @@ func validateMulticast(r network.CreateRequest) error {
 	return nil
 }
 
-// CheckMulticast returns an error if a new network has multicast, and a manager would not keep its tasks off nodes that lack it.
-func CheckMulticast(v *store.View, r network.CreateRequest) error {
-	if !protocol.HasMulticast(r.Options) {
-		return nil
-	}
-	return v.Require("option "+protocol.OptionMulticast, store.Need{Level: store.LevelKinds})
-}
-
 // IgnoredOptions returns a warning that lists the options of a new network that have no effect, or "" if there are none.
 // Docker's overlay driver and its IPAM driver also accept any option.
 func IgnoredOptions(req network.CreateRequest) string {

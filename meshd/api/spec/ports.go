@@ -60,7 +60,7 @@ func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	}
 	stored := v.Service(selfID)
 	known := func(p, used publishedPort, other *store.Service) bool {
-		return stored != nil && slices.Contains(requestedPorts(&stored.Spec), p) && checkConflict(v, p, stored.Spec.Labels, used, other) != nil
+		return stored != nil && slices.Contains(requestedPorts(&stored.Spec), p) && checkConflict(p, stored.Spec.Labels, used, other) != nil
 	}
 	for _, other := range v.Services() {
 		if other.ID == selfID {
@@ -69,7 +69,7 @@ func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		for _, q := range keptPorts(v, other, spec.Labels[store.StackLabel]) {
 			used := publishedPortOf(q)
 			for _, p := range requested[used.hostPort] {
-				if err := checkConflict(v, p, spec.Labels, used, other); err != nil && !known(p, used, other) {
+				if err := checkConflict(p, spec.Labels, used, other); err != nil && !known(p, used, other) {
 					return err
 				}
 			}
@@ -94,7 +94,7 @@ func keptPorts(v *store.View, s *store.Service, stack string) []swarm.PortConfig
 }
 
 // checkConflict returns an error if a service with these labels cannot publish p while the service other publishes the same port as used.
-func checkConflict(v *store.View, p publishedPort, labels map[string]string, used publishedPort, other *store.Service) error {
+func checkConflict(p publishedPort, labels map[string]string, used publishedPort, other *store.Service) error {
 	if p.mode == swarm.PortConfigPublishModeHost && used.mode == p.mode {
 		return nil
 	}
@@ -113,8 +113,8 @@ func checkConflict(v *store.View, p publishedPort, labels map[string]string, use
 		advice = "; to share it, both need the label " + label.Publish + ", with different addresses or with different interfaces"
 	case slices.ContainsFunc(other.PossibleSpecs(), overlaps):
 		advice = "; it keeps its previous addresses until its update has ended"
-	default: // the allocator of an earlier version gives a port to one service only
-		return v.Require("publishing a port that service "+other.Spec.Name+" has on other addresses", store.Need{Level: store.LevelKinds})
+	default:
+		return nil
 	}
 	return fault.Invalid("port '%d' is already in use by service '%s' (%s) as %s port%s", p.port, other.Spec.Name, other.ID, as, advice)
 }

@@ -9,11 +9,10 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// checkRanges checks the label mesh.ranges. Any node may get a container that the ranges must reach, so all must know the label.
+// checkRanges checks the label mesh.ranges.
 func checkRanges(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
 	added, err := ranges.Admit(v, s, old)
 	for _, r := range added {
@@ -22,8 +21,5 @@ func checkRanges(v *store.View, s *swarm.ServiceSpec, old *store.Service) error 
 	if err != nil {
 		return fault.Invalid("label %s: %v", label.Ranges, err)
 	}
-	if len(added) == 0 {
-		return nil
-	}
-	return v.Require("label "+label.Ranges, store.Need{Level: store.LevelKinds, Nodes: feature.RangeRoutes})
+	return nil
 }

@@ -26,6 +26,9 @@ func Admit(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error {
 	if err := owner.CheckCollision(v, spec, old); err != nil {
 		return err
 	}
+	if err := requireKnownLabels(v, spec, old); err != nil {
+		return err
+	}
 	if old == nil {
 		if err := CheckObjectCount("service", len(v.Services()), limits.Services); err != nil {
 			return err
@@ -41,7 +44,7 @@ func Admit(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error {
 // resolve replaces the names of networks in a spec by their IDs, and checks the spec against the other objects of
 // the swarm. It copies slices before it changes them, so that a transaction can call it again with the same spec.
 func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
-	if err := volumes.CheckServiceLabel(v, spec.Labels); err != nil {
+	if err := volumes.CheckServiceLabel(spec.Labels); err != nil {
 		return err
 	}
 	nets := make([]swarm.NetworkAttachmentConfig, 0, len(spec.TaskTemplate.Networks))
@@ -79,16 +82,13 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	if err := checkReferences(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
-	if err := requireFeatures(v, spec, v.Service(selfID)); err != nil {
-		return err
-	}
 	if err := checkEngineNetwork(v, spec); err != nil {
 		return err
 	}
 	if err := exposure.CheckRestrictedPorts(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
-	if err := primary.Admit(v, spec, v.Service(selfID)); err != nil {
+	if err := primary.Admit(v, spec); err != nil {
 		return err
 	}
 	if err := elastic.AdmitIdle(v, spec, v.Service(selfID)); err != nil {

@@ -42,7 +42,7 @@ func ValidateSwarm(s swarm.Spec) error {
 	if err := label.OnCluster.Check(s.Labels); err != nil {
 		return fault.Invalid("%v", err)
 	}
-	if err := volumes.CheckSwarmLabel(nil, s.Labels); err != nil {
+	if err := volumes.CheckSwarmLabel(s.Labels); err != nil {
 		return err
 	}
 	if err := validateHTTP(s.Labels); err != nil {

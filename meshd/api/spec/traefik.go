@@ -21,9 +21,6 @@ func translate(v *store.View, s *swarm.ServiceSpec) map[string]traefik.Result {
 func resolveHTTP(v *store.View, s *swarm.ServiceSpec, selfID string) error {
 	translated := translate(v, s)
 	if r, ok := translated[s.Name]; ok {
-		if r.Incomplete && !stored.Translate(v, nil)[s.Name].Incomplete { // a service that has the gap can still be updated
-			return stored.RequireNodes(v)
-		}
 		s.Labels = r.Labels
 	}
 	return checkHTTP(v, s, selfID, translated)

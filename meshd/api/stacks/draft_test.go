@@ -13,7 +13,6 @@ import (
 func TestCommitIsOneBatchIfItFits(t *testing.T) {
 	for size, atomic := range map[int]bool{1: true, store.MaxBatch / 5: false} {
 		_, c := membertest.New(t)
-		c.Upgrade(t)
 		batches := 0
 		c.Refuse(func(b store.Batch) error {
 			if data, _ := b.Encode(); len(data) > store.MaxBatch {
@@ -43,7 +42,6 @@ func TestCommitIsOneBatchIfItFits(t *testing.T) {
 
 func TestDeploySaysThatItUndoesARotation(t *testing.T) {
 	_, c := membertest.New(t)
-	c.Upgrade(t)
 	set := func(data string) func(*store.Tx) error {
 		return func(tx *store.Tx) error {
 			if old := tx.Secret("key"); old != nil {

@@ -80,10 +80,7 @@ func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.
 	if err := wire.DecodeBody(w, r, &stack); err != nil {
 		return err
 	}
-	switch err := supported(c, "a dry run"); {
-	case err != nil:
-		return err
-	case stack.Name == "":
+	if stack.Name == "" {
 		return fault.Invalid("the name of the stack is missing")
 	}
 	if u := access.UserOf(r.Context()); u.Restricted() {

@@ -14,7 +14,6 @@ import (
 
 func TestDraftIgnoresStatusWrites(t *testing.T) {
 	s := apitest.New(t)
-	s.Control.Upgrade(t)
 	s.Do(http.MethodPost, "/services/create", `{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"web"}}}`).Want(http.StatusCreated, "")
 	draft := report.DraftsPath + apitest.Decode[report.Draft](s.Do(http.MethodPost, report.DraftsPath+"create", `{"Name":"shop"}`)).ID
 	web := *s.Control.Service("web")

@@ -8,7 +8,7 @@
 // handlers change things only with store.Transact and member.Effect.
 //
 // Changes of more than 2.5 MiB are stored in several steps, which a failure of the manager can interrupt. meshctl works like the other
-// clients below level 2, and behind a proxy that passes only Docker's API.
+// clients behind a proxy that passes only Docker's API.
 package stacks
 
 import (
@@ -76,12 +76,6 @@ func (h *Handlers) Serve(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 // Closed ends the deploys of a connection that was closed. byClient is false if the server is stopping.
 func (h *Handlers) Closed(conn net.Conn, byClient bool) {
 	h.sessions.finish(conn, func(s *session) { s.complete = s.complete && byClient })
-}
-
-// supported returns an error if the cluster cannot store deploys yet.
-func supported(c member.Control, feature string) (err error) {
-	c.Store().View(func(v *store.View) { err = v.Require(feature, store.Need{Level: store.LevelKinds}) })
-	return err
 }
 
 // closeTime is enough to close the deploy of a client that has just exited.

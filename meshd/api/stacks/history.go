@@ -24,11 +24,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// checkStack returns an error if a stack does not exist, or cannot have a history.
+// checkStack returns an error if a stack does not exist.
 func checkStack(c member.Control, stack string) error {
-	if err := supported(c, "the history of stacks"); err != nil {
-		return err
-	}
 	return lookup.View(c.Store(), func(v *store.View) error {
 		if len(v.DeploysOf(stack)) == 0 && len(history.Services(v, stack)) == 0 {
 			return fault.NotFound("stack", stack)

@@ -21,8 +21,7 @@ func acceptAll(http.ResponseWriter, *http.Request) error { return nil }
 
 func TestSessionsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node, c := membertest.New(t)
-		c.Upgrade(t)
+		node, _ := membertest.New(t)
 		h := New(Config{Node: node, Log: slog.New(slog.DiscardHandler), Route: acceptAll})
 		list := func(stack string) error {
 			r := httptest.NewRequest("GET", `/networks?filters={"label":["`+store.StackLabel+"="+stack+`"]}`, nil)
@@ -53,7 +52,6 @@ func TestSessionsAreLimited(t *testing.T) {
 func TestDraftsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, c := membertest.New(t)
-		c.Upgrade(t)
 		h := New(Config{Node: node, Route: acceptAll})
 		create := func() string {
 			var d report.Draft

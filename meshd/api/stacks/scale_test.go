@@ -16,7 +16,6 @@ import (
 
 func TestDeploysKeepScaledReplicas(t *testing.T) {
 	c := apitest.NewCLI(t, apitest.Clients(t)["engine"])
-	c.Control.Upgrade(t)
 	web := func() *store.Service { return c.Control.Service("shop_web") }
 	grow := func(n int) {
 		s := *web()
@@ -82,8 +81,6 @@ func TestScaleIsRefused(t *testing.T) {
 		count++
 		c.Want(min(len(refusal), 1), refusal, strings.Fields(fmt.Sprintf("service create -d --no-resolve-image --name s%d -l mesh.scale=%s web", count, flags))...)
 	}
-	create("1..3", "needs a newer meshd")
-	c.Control.Upgrade(t)
 	const target, volume, shared = "1..3 -l mesh.scale.target=", " --mount dst=/data,src=data", " -l mesh.volume=shared"
 	for _, row := range [][2]string{
 		{"1-3", "such as 1..10"}, {"3..2", "at least 3"}, {"0..3", "add mesh.idle"},

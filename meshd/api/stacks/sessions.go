@@ -137,7 +137,7 @@ func (t *sessions) enter(s *session, change func()) (leave func()) {
 func (t *sessions) begin(r *http.Request, conn net.Conn) (err error) {
 	filters, _ := wire.DecodeFilters(r.URL.Query().Get("filters")) // the handler reports errors
 	stack, found := strings.CutPrefix(strings.Join(filters["label"], ","), store.StackLabel+"=")
-	if c, manager := t.Node.Manager(); !found || stack == "" || len(stack) > maxName || !manager || supported(c, "") != nil {
+	if _, manager := t.Node.Manager(); !found || stack == "" || len(stack) > maxName || !manager {
 		return nil
 	}
 	if u := access.UserOf(r.Context()); !u.Role.Includes(access.Deployer) || !u.Covers(stack) {

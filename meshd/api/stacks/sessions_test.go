@@ -52,7 +52,6 @@ func TestRequestsAreGroupedIntoDeploys(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			node, c := membertest.New(t)
-			c.Upgrade(t)
 			log := slog.New(slog.DiscardHandler)
 			go history.NewLoop(c.Store(), c, log).Run(t.Context())
 			h := New(Config{Node: node, Log: log, Route: func(_ http.ResponseWriter, r *http.Request) error {
@@ -105,7 +104,6 @@ func TestDeployWithoutItsMigration(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			node, c := membertest.New(t)
-			c.Upgrade(t)
 			h := New(Config{Node: node, Log: slog.New(slog.DiscardHandler), Route: func(http.ResponseWriter, *http.Request) error { return nil }})
 			conn := new(net.UnixConn)
 			send := func(method, path, name string) {

@@ -16,7 +16,6 @@ import (
 
 func TestSharedRoutesHaveTheSameGuards(t *testing.T) {
 	r := apitest.New(t)
-	r.Control.Upgrade(t)
 	r.Do(http.MethodPost, "/secrets/create", `{"Name":"key","Data":"eA=="}`).Want(201, "")
 	service := func(name, guard string) (s swarm.ServiceSpec) {
 		s.Name, s.TaskTemplate.ContainerSpec = name, &swarm.ContainerSpec{Image: "web"}

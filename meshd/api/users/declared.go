@@ -65,7 +65,7 @@ func checkDeclared(c report.Credential) error {
 	return credential.CheckRole(c.Role, c.Stacks)
 }
 
-// admit returns an error if a declared user was removed. Admins and viewers of all stacks work at every level of the cluster.
+// admit returns an error if a declared user was removed.
 func (g *Guard) admit(c report.Credential) (err error) {
 	m, ok := g.node.Manager()
 	if !ok {
@@ -74,8 +74,6 @@ func (g *Guard) admit(c report.Credential) (err error) {
 	m.Store().View(func(v *store.View) {
 		if o := v.Credential(c.ID); o != nil && o.Removed {
 			err = fault.New(http.StatusUnauthorized, `%s was removed from the cluster. An admin adds the user again with "meshctl dashboard user add"`, c.Name)
-		} else if role := access.Role(c.Role); len(c.Stacks) > 0 || role != access.Viewer && role != access.Admin {
-			err = v.Require("the role of "+c.Name, store.Need{Level: store.LevelMarks})
 		}
 		for _, stack := range c.Stacks { // until then, its tasks with mesh.api may see more than the deployer
 			if err == nil && access.Role(c.Role) == access.Deployer && !slices.Contains(v.Cluster().Delegated, stack) {
@@ -116,7 +114,7 @@ func register(w http.ResponseWriter, r *http.Request, c member.Control) error {
 				tx.Remove(o)
 			}
 		}
-		return tx.Require("a list of users", store.Need{Level: store.LevelMarks})
+		return nil
 	})
 	if err == nil {
 		w.WriteHeader(http.StatusNoContent)

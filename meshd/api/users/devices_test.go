@@ -34,7 +34,6 @@ func newRenewal(now time.Time) *renewal {
 
 // create stores the objects, and returns a function that reads the laptop.
 func (r *renewal) create(t *testing.T, c *membertest.Control) func() *store.Device {
-	c.Upgrade(t)
 	c.Create(t, &r.old, &r.next, &r.boss, &r.laptop, &store.Gateway{}, &store.Trust{ID: "trustid", Name: "team"})
 	return func() (d *store.Device) {
 		c.Store().View(func(v *store.View) { d = v.DeviceByName("laptop") })
@@ -57,7 +56,7 @@ func TestDevicesOfARemovedCredential(t *testing.T) {
 		"shorter credential":      {"old", func(r *renewal) { r.next.Expires = now.Add(time.Minute) }, time.Minute},
 		"shorter parent":          {"old", func(r *renewal) { r.next.Parent = "bossid" }, 2 * time.Hour},
 		"longest of two":          {"old", func(r *renewal) { r.boss.Name = "ann" }, requested},
-		"from an older manager":   {"old", func(r *renewal) { r.laptop.Requested = time.Time{} }, 5 * time.Minute},
+		"stored without its time": {"old", func(r *renewal) { r.laptop.Requested = time.Time{} }, 5 * time.Minute},
 		"renewed by an older one": {"old", func(r *renewal) { r.laptop.Expires = now.Add(time.Minute) }, time.Minute},
 		"login beside a file":     {"team", login, requested},
 		"admin stays admin":       {"old", func(r *renewal) { admin(r); r.laptop.Confined = false }, requested},

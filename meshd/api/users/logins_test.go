@@ -33,7 +33,6 @@ type signOn struct {
 
 func newSignOn(t *testing.T) signOn {
 	r := apitest.New(t)
-	r.Control.Upgrade(t)
 	s := signOn{Issuer: ssotest.Start(t), admin: r, stranger: r.As(access.User{})}
 	s.cluster = apitest.Decode[report.Issuers](s.stranger.Do("GET", report.IssuersPath, nil).Want(200, "")).Cluster
 	return s

@@ -73,9 +73,6 @@ func (h Handlers) updateAPI(w http.ResponseWriter, r *http.Request, c member.Con
 // changed returns the settings after a request. The authority stays while the port is off, so that credentials work again later.
 func (h Handlers) changed(v *store.View, req report.UpdateAPI) (store.API, error) {
 	api := v.Cluster().API
-	if err := v.Require("a port for users", store.Need{Level: store.LevelMarks}); err != nil {
-		return api, err
-	}
 	if req.Names != nil {
 		api.Names = *req.Names
 	}

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -34,7 +33,6 @@ import (
 	"github.com/meshd/meshd/meshd/api/users"
 	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -60,7 +58,6 @@ func newRig(t *testing.T) *rig {
 	r.Rig = apitest.New(t, func(c *api.Config) {
 		c.Audit, c.Trusts = log, func([]*x509.Certificate) error { return io.EOF } // --tlsverify has no say
 	})
-	r.Control.Upgrade(t)
 	p := &users.Port{Host: "127.0.0.1", Serve: r.Server.Serve, Open: func(uint16) error { return nil }, Log: slog.New(slog.DiscardHandler)}
 	detach, node := p.Attach(r.Control, "node1id"), httptest.NewServer(p)
 	t.Cleanup(func() { node.Close(); detach(); p.Wait(); log.Close() })
@@ -228,7 +225,6 @@ func TestLossOfAccess(t *testing.T) {
 	for why, limit := range map[string]time.Duration{"removed": time.Second, "expired": time.Minute, "cut off": 5 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			node, control := membertest.New(t)
-			control.Upgrade(t)
 			c, g := &replica{Control: control}, users.NewGuard(node)
 			node.SetState(swarm.LocalNodeStateActive, c)
 			var err error
@@ -267,25 +263,12 @@ func TestLossOfAccess(t *testing.T) {
 	}
 }
 
-func TestLogsOfANodeThatKnowsNoUsers(t *testing.T) {
-	r, mux := apitest.New(t), http.NewServeMux()
-	logs.RegisterSearch(mux, func(_ context.Context, _ logs.Query, found func([]logs.Service) error, emit func(logs.Entry) error) error {
-		return errors.Join(found([]logs.Service{{Name: "blog_db", Stack: "blog"}}), emit(logs.Entry{Line: logs.Line{Data: []byte("private\n")}}))
-	})
-	node := httptest.NewServer(mux)
-	defer node.Close()
-	r.Control.Tunnels = membertest.Tunnels{"node1id": node.Listener.Addr().String()}
-	r.As(access.User{Role: access.Viewer, Stacks: []string{"blog"}}).Do("GET", report.LogsPath+"?stack=blog", nil).Want(200, "private")
-	r.As(access.User{Role: access.Viewer, Stacks: []string{"shop"}}).Do("GET", report.LogsPath+"?stack=blog", nil).Want(404, "not found")
-}
-
 func TestRestartedManagerCatchesUpFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, _ := membertest.New(t)
 		g := users.NewGuard(node)
 		_, _ = g.Identify(t.Context(), nil, credential.Proof{}) // starts a lease
 		_, outdated := membertest.New(t)
-		outdated.Upgrade(t)
 		var issued report.Issued
 		outdated.Change(t, func(tx *store.Tx) (err error) {
 			issued, err = credential.Issue(tx, store.Credential{Name: "ann", Role: "admin", Expires: time.Now().Add(time.Hour)}, "")
@@ -302,7 +285,6 @@ func TestExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const day = 24 * time.Hour
 		_, c := membertest.New(t)
-		c.Upgrade(t)
 		c.Create(t, &store.Credential{ID: "a", Name: "ci", Expires: time.Now().Add(90 * day)}, &store.Credential{ID: "b", Expires: time.Now().Add(day)})
 		p := &users.Port{}
 		defer p.Attach(c, "node1id")()
@@ -332,7 +314,6 @@ func TestExpiry(t *testing.T) {
 
 func FuzzToken(f *testing.F) {
 	_, c := membertest.New(f)
-	c.Upgrade(f)
 	c.Create(f, &store.Credential{ID: "a", Expires: time.Now().Add(time.Hour)})
 	f.Add("a.")
 	f.Fuzz(func(t *testing.T, text string) {

@@ -65,7 +65,7 @@ func (h Handlers) exportVolume(w http.ResponseWriter, r *http.Request, c member.
 
 // exportSource returns the copy to export. If the user names a node, the volume need not be recorded: it may be new, or anonymous.
 func exportSource(v *store.View, name, node string) (*store.Volume, error) {
-	if err := checkArchiveRequest(v, name); err != nil {
+	if err := checkVolumeName(name); err != nil {
 		return nil, err
 	}
 	hasNewer := func(c *store.Volume) bool { return c.Missing && c.NewerOn == node }

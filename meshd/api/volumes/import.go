@@ -32,11 +32,11 @@ const uploadStall = 5 * time.Minute
 // engineVolumeName matches the names that the engine accepts.
 var engineVolumeName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
 
-func checkArchiveRequest(v *store.View, name string) error {
+func checkVolumeName(name string) error {
 	if len(name) > 255 || !engineVolumeName.MatchString(name) {
 		return fault.Invalid("invalid volume name %.100q: use 2 to 255 letters, digits and _.-, and begin with a letter or digit", name)
 	}
-	return v.Require("exporting and importing volumes", store.Need{Level: store.LevelKinds})
+	return nil
 }
 
 // importVolume starts an import of the tar file in the request. It responds with the operation at once, and reads the rest of the file
@@ -114,7 +114,7 @@ func awaitUpload(ctx context.Context, w http.ResponseWriter, c member.Control, o
 
 // planImport sets the nodes and the service of an import, and checks that it can start.
 func planImport(v *store.View, op *store.VolumeOp, node string) (plan report.ImportPlan, err error) {
-	if err := checkArchiveRequest(v, op.Volumes[0]); err != nil {
+	if err := checkVolumeName(op.Volumes[0]); err != nil {
 		return plan, err
 	}
 	if node != "" {

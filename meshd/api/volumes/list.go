@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/access"
-	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
@@ -63,7 +62,7 @@ func hostsOf(copies []*store.Volume, match func(*store.Volume) bool) (out []stri
 func listVolumes(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	var out []report.Volume
 	nodes := map[string]*store.Node{}
-	err := lookup.View(c.Store(), func(v *store.View) error {
+	c.Store().View(func(v *store.View) {
 		byName := map[string][]*store.Volume{}
 		for _, vol := range v.Volumes() {
 			byName[vol.Name] = append(byName[vol.Name], vol)
@@ -86,11 +85,7 @@ func listVolumes(w http.ResponseWriter, r *http.Request, c member.Control) error
 			}
 		}
 		addBackups(v, out)
-		return v.Require("listing the volumes of all nodes", store.Need{Level: store.LevelKinds})
 	})
-	if err != nil {
-		return err
-	}
 	slices.SortFunc(out, func(a, b report.Volume) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Hostname, b.Hostname))
 	})

@@ -20,7 +20,6 @@ import (
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -138,9 +137,6 @@ func templatesOn(v *store.View, n *store.Node) map[*swarm.TaskSpec]string {
 
 // remainingVolumes also lists those that have left, until their tasks have become healthy.
 func remainingVolumes(v *store.View, n *store.Node) (out []report.Remnant) {
-	if v.Level() < store.LevelKinds || !n.Supports(feature.VolumeReports) {
-		return []report.Remnant{{Kind: report.RemnantUnknown, Name: "volumes", Reason: "the cluster or the node is too old to list or move them"}}
-	}
 	var staying map[string]string
 	moving := slices.ContainsFunc(v.VolumeOps(), func(op *store.VolumeOp) bool { return op.From == n.ID && volumes.Relocates(op) })
 	if !moving && slices.ContainsFunc(v.VolumesOnNode(n.ID), func(c *store.Volume) bool { return volumes.Leaving(v, c) != "" }) {

@@ -16,13 +16,6 @@ import (
 func TestTarget(t *testing.T) {
 	const path, post = report.BackupTargetPath, http.MethodPost
 	r, set := apitest.New(t), report.SetBackupTarget{Folder: t.TempDir(), Password: "open sesame, please"}
-	r.Do(post, path, set).Want(http.StatusBadRequest, "level 2")
-	r.Change(func(tx *store.Tx) error {
-		next := *tx.Cluster()
-		next.Level = store.LevelKinds
-		tx.Update(&next)
-		return nil
-	})
 	r.Do(post, path, report.SetBackupTarget{Folder: set.Folder + "/missing"}).Want(http.StatusBadRequest, "create it")
 	r.Do(post, path, set).Want(http.StatusOK, "")
 	r.Do(post, path+"/check", nil).Want(http.StatusNotFound, "no volume")

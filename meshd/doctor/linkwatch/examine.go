@@ -175,7 +175,7 @@ func (w *Watcher) Check(ctx context.Context) []doctor.Finding {
 	if len(unmeasured) > 0 {
 		found = append(found, doctor.Finding{
 			Check: check, Level: doctor.Unseen, Says: "not measured: " + some(unmeasured),
-			Advice: "their meshd is stopped or of an earlier release, or no manager could ask it",
+			Advice: "their meshd is stopped, or no manager could ask it",
 		})
 	}
 	return found

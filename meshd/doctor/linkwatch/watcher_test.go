@@ -251,7 +251,7 @@ func TestCostDoesNotGrow(t *testing.T) {
 		t.Errorf("in an hour, a node of 1,000 sends %d probes and asks the managers %d times; one of 5 sends %d", many, questions, few)
 	}
 	if _, questions := cost(1000, true); questions > int(time.Hour/interval)+maxTroubled+1 {
-		t.Errorf("among nodes of an earlier release, a node asks the managers %d times in an hour", questions)
+		t.Errorf("among nodes that answer no probe, a node asks the managers %d times in an hour", questions)
 	}
 }
 

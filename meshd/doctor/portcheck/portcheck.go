@@ -26,7 +26,7 @@ import (
 const (
 	// Path is the path of requests to managers.
 	Path = "/v1/call"
-	// pathAt is that of requests with an address, which earlier versions would ignore.
+	// pathAt is that of requests with an address.
 	pathAt = "/v1/call-at"
 	// NodePath is the path of requests from managers to nodes.
 	NodePath = "/mesh/net/call"

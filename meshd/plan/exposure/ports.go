@@ -12,7 +12,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -59,7 +58,7 @@ func enginePorts(v *store.View, spec *swarm.ServiceSpec) []swarm.PortConfig {
 func bindsAddresses(v *store.View, spec *swarm.ServiceSpec, old *store.Service, list string) bool {
 	node, _, _ := strings.Cut(spec.Labels[label.InPlace], ":")
 	t := &spec.TaskTemplate
-	pinned := t.Placement != nil && slices.Contains(t.Placement.Constraints, "node.id=="+node) && v.Node(node).Supports(feature.Compose)
+	pinned := t.Placement != nil && slices.Contains(t.Placement.Constraints, "node.id=="+node) && v.Node(node) != nil
 	replaced := old == nil || old.Spec.TaskTemplate.ForceUpdate != t.ForceUpdate
 	return pinned && replaced && label.InProject(t.ContainerSpec) && t.Networks[0].Target != network.NetworkHost &&
 		publish.Addresses(list) != nil

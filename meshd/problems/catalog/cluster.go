@@ -73,9 +73,6 @@ const (
 	// DiskFilling means that a disk of a node will be full within hours if it keeps filling up.
 	// Remedy: Find out what grows. The problem names what is largest.
 	DiskFilling = string(store.DiskFilling)
-	// LogsUnlimited means that the cluster has no limit for the logs of tasks, so one log can fill a disk.
-	// Remedy: Set one with `meshctl swarm update --log-limit 500m`.
-	LogsUnlimited = "logs_unlimited"
 )
 
 // Users and the remote API: see docs/access.md.
@@ -103,15 +100,14 @@ const (
 	// LevelHeld means that a user holds the cluster's level, so nodes can still be downgraded and new features stay off.
 	// Remedy: Run `meshctl swarm level --release` when you no longer need the way back.
 	LevelHeld = "level_held"
-	// LevelBlocked means that the cluster's level cannot rise, usually because a manager is down or has an older meshd.
+	// LevelBlocked means that the cluster's level cannot rise, usually because a manager is down or has an older meshd. It is
+	// only a note for the first hour, which leaves time to upgrade the managers one by one.
 	// Remedy: Upgrade, bring back or remove the node that the problem names.
 	LevelBlocked = "level_blocked"
-	// NodeDowngraded means that a node has an earlier meshd again. If it was restored from a snapshot, its tasks use old data.
-	// Remedy: Check its data, and upgrade it again.
-	NodeDowngraded = "node_downgraded"
-	// Incomplete means that the list lacks the problems that only nodes know, because the cluster is below level 3.
-	// Remedy: Finish the upgrade, so that the level rises.
-	Incomplete = report.ReasonIncomplete
+	// NodeTooOld means that the cluster refuses a node, because its meshd is more than one release behind. Its containers keep running,
+	// but the cluster cannot manage them and may start their replacements.
+	// Remedy: Upgrade meshd on the node, and reboot it.
+	NodeTooOld = "node_too_old"
 )
 
 // Alerts: see docs/messages.md.

@@ -19,9 +19,6 @@ const (
 	// OptionsIgnored means that a volume exists with another driver or other options than its service asks for.
 	// Remedy: Give the volume a new name, or remove it from the nodes once its data is safe.
 	OptionsIgnored = "options_ignored"
-	// VolumesLeftBehind means that tasks start elsewhere with empty volumes if their node is down or drained.
-	// Remedy: Give caches the label `mesh.volume=anywhere`, then run `meshctl swarm update --volumes pinned`.
-	VolumesLeftBehind = "volumes_left_behind"
 	// SecondServer means that two database servers use the same data directory, which can corrupt it.
 	// Remedy: Stop the other server, run one replica, or give each replica a volume of its own.
 	SecondServer = string(store.SecondServer)

@@ -81,8 +81,8 @@ const (
 	// EntryLost means that devices cannot connect, because the node that they enter through is down or was removed.
 	// Remedy: Point their endpoint at another node or a floating IP, and name that with `meshctl device entry NODE`.
 	EntryLost = "entry_lost"
-	// DevicesUnsupported means that devices may not reach the tasks on a node, because it has an older meshd or lacks eBPF.
-	// Remedy: Give the node a current meshd with the eBPF data path, or remove it.
+	// DevicesUnsupported means that devices may not reach the tasks on a node, because it lacks eBPF.
+	// Remedy: Give the node the eBPF data path, or remove it.
 	DevicesUnsupported = "devices_unsupported"
 	// DeviceExpires means that a device that tasks connect to expires soon, or has expired.
 	// Remedy: Keep it with `meshctl device renew NAME`, or remove it.
@@ -104,9 +104,6 @@ const (
 	// RouteMixed means that services share an HTTP route but protect it differently, so a client that one refuses can reach another.
 	// Remedy: Give these services the same value of the label that the problem names.
 	RouteMixed = "route_mixed"
-	// PolicyIgnored means that network policy has no effect, because a manager has an older meshd.
-	// Remedy: Upgrade all managers.
-	PolicyIgnored = "policy_ignored"
 	// PolicyGap means that some rules do not apply, for example on a node or a network that cannot enforce them.
 	// Remedy: Read the warning in `meshctl policy ls`.
 	PolicyGap = "policy_gap"

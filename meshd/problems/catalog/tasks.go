@@ -68,9 +68,6 @@ const (
 	// SeveralPrimaries means that more than one task passes the check for the primary. Only the first gets clients.
 	// Remedy: Make the second task a replica, or correct the check.
 	SeveralPrimaries = "several_primaries"
-	// PrimaryIgnored means that nodes with an older meshd send clients to all tasks of a service, and not only to its primary.
-	// Remedy: Upgrade these nodes.
-	PrimaryIgnored = "primary_ignored"
 )
 
 // Updates and deploys: see docs/updates.md.

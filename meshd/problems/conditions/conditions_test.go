@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/containerd/errdefs"
-
 	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/report"
@@ -39,7 +37,7 @@ func TestProblemsOpenOutlastRestartsAndClose(t *testing.T) {
 		store.CertificateMissing: func(m *machine) { m.overdue = []web.Overdue{{Service: "s", Error: "NXDOMAIN"}} },
 	} {
 		t.Run(string(want), func(t *testing.T) {
-			inCluster(t, store.Capability, func(c *cluster) {
+			inCluster(t, func(c *cluster) {
 				healthy := c.get()
 				c.set(cause)
 				c.becomes(want)
@@ -85,7 +83,7 @@ func TestHarmlessEventsAreNoProblems(t *testing.T) {
 		"a restart of the engine": {func(m *machine) { m.engine = os.ErrNotExist }, func(*machine) {}, func(m *machine) { m.engine = nil }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, store.Capability, func(c *cluster) {
+			inCluster(t, func(c *cluster) {
 				c.stays(40*time.Minute, "")
 				for _, step := range all {
 					c.set(step)
@@ -101,7 +99,7 @@ func TestHarmlessEventsAreNoProblems(t *testing.T) {
 }
 
 func TestGapWithoutTasksIsLeftToTheirJudge(t *testing.T) {
-	inCluster(t, store.Capability, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		storetest.Do(c, c.store, c.raft, func(tx *store.Tx) { tx.Remove(tx.Task("t")) })
 		c.set(func(m *machine) { m.traffic.Tasks, m.traffic.Unserved = nil, 110 })
 		c.stays(time.Minute, "")
@@ -109,7 +107,7 @@ func TestGapWithoutTasksIsLeftToTheirJudge(t *testing.T) {
 }
 
 func TestNodesShareOneProblemUntilTheServiceIsScaledToZero(t *testing.T) {
-	inCluster(t, store.Capability, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		c.set(requests(0, 110))
 		storetest.Create(c, c.store, c.raft, &store.Conditions{NodeID: "n2", List: []store.Condition{{Type: store.RouteFails, Service: "s"}, {Type: "future"}}})
 		c.becomes(store.RouteFails)
@@ -130,7 +128,7 @@ func TestNodesShareOneProblemUntilTheServiceIsScaledToZero(t *testing.T) {
 }
 
 func TestDiskTrendAndHysteresis(t *testing.T) {
-	inCluster(t, store.Capability, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		for minute := range 80 {
 			if c.set(func(m *machine) { m.free -= 200e6 }); minute == 40 {
 				c.restart()
@@ -149,7 +147,7 @@ func TestDiskTrendAndHysteresis(t *testing.T) {
 }
 
 func TestSlowSearchDelaysNoProblem(t *testing.T) {
-	inCluster(t, store.LevelMarks, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		c.set(func(m *machine) { m.free, m.largest = 9e9, store.Condition{Type: store.LargestCache, Total: 5e9} })
 		c.becomes(store.DiskLow)
 		c.stays(time.Minute, store.DiskLow)
@@ -158,19 +156,6 @@ func TestSlowSearchDelaysNoProblem(t *testing.T) {
 				c.Errorf("got %q, want the result of the search", got)
 			}
 		})
-	})
-}
-
-func TestEarlierManagersGetFewCalls(t *testing.T) {
-	inCluster(t, store.LevelKinds, func(c *cluster) {
-		c.set(func(m *machine) { m.free, m.calls = 9e9, 0 })
-		if time.Sleep(10 * time.Minute); c.get().calls > 20 {
-			c.Errorf("got %d calls in ten minutes at level 2, want at most 20", c.get().calls)
-		}
-		c.set(func(m *machine) { m.manager, m.calls = errdefs.ErrNotImplemented, 0 })
-		if time.Sleep(10 * time.Minute); c.get().calls != 1 {
-			c.Errorf("an earlier manager got %d calls, want one", c.get().calls)
-		}
 	})
 }
 
@@ -193,7 +178,7 @@ func FuzzBounded(f *testing.F) {
 }
 
 func TestSlowNetworkAtTheStartIsNoProblem(t *testing.T) {
-	inCluster(t, store.Capability, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		c.stays(time.Minute+time.Second, "")
 		c.set(func(m *machine) { m.behind = map[string]uint64{"ingress": 0} })
 		c.restart()
@@ -213,7 +198,7 @@ func TestLastingSymptoms(t *testing.T) {
 		store.LookupsFail:     {func(m *machine) { m.lookups += 5; m.failedLookups += 5 }, func(m *machine) { m.lookups++ }},
 		store.MachineFault:    {finds(report.Problem), finds(report.OK)},
 	} {
-		inCluster(t, store.Capability, func(c *cluster) {
+		inCluster(t, func(c *cluster) {
 			c.stays(9*time.Minute-2*interval, "") // until the doctor's turn
 			for i, want := range []store.ConditionType{want, ""} {
 				for range 6 {

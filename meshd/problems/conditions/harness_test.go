@@ -37,7 +37,7 @@ import (
 // machine is what the sources of a node return.
 type machine struct {
 	free, inodes           uint64
-	engine, proxy, manager error
+	engine, proxy          error
 	pid, entries, calls    int
 	limits, proxyLimits    []overlimit.Status
 	table                  conntable.Status
@@ -68,7 +68,7 @@ type cluster struct {
 	machine machine
 }
 
-func inCluster(t *testing.T, level store.Level, test func(*cluster)) {
+func inCluster(t *testing.T, test func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{T: t, stop: func() {}, machine: machine{
 			free: 40e9, inodes: 1e6, pid: 1, renewAt: time.Now().Add(1000 * time.Hour),
@@ -80,9 +80,10 @@ func inCluster(t *testing.T, level store.Level, test func(*cluster)) {
 		s.Spec.Labels = map[string]string{label.HTTPHost: "shop.example"}
 		task.ID, task.ServiceID, task.NodeID, task.Slot = "t", "s", "n1", 1
 		task.DesiredState, task.Status.State = swarm.TaskStateRunning, swarm.TaskStateRunning
-		storetest.Create(t, c.store, c.raft, &store.Cluster{Level: level}, s, task)
+		storetest.Create(t, c.store, c.raft, &store.Cluster{Level: store.Capability}, s, task)
 		for _, id := range []string{"n1", "n2"} {
 			n := &store.Node{}
+			n.Description = store.WithVersion(n.Description, "test")
 			n.ID, n.Status.State, n.Spec.Availability = id, swarm.NodeStateReady, swarm.NodeAvailabilityActive
 			storetest.Create(t, c.store, c.raft, n)
 		}
@@ -181,9 +182,8 @@ func (c *cluster) AppliedRevisions() (map[string]uint64, <-chan struct{}) {
 }
 
 func (c *cluster) Call(ctx context.Context, _, _ string, in, out any) (err error) {
-	if c.set(func(m *machine) { m.calls++; err = m.manager }); err == nil {
-		*out.(*[]store.Condition), err = record(ctx, c.store, c.raft, "n1", in.(request))
-	}
+	c.set(func(m *machine) { m.calls++ })
+	*out.(*[]store.Condition), err = record(ctx, c.store, c.raft, "n1", in.(request))
 	return err
 }
 

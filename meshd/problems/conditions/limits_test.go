@@ -18,7 +18,7 @@ func reached(limit string) []overlimit.Status {
 
 func TestProblemNamesLimitServiceAndClient(t *testing.T) {
 	for _, limit := range []string{overlimit.HTTPWaiting, "http_future"} {
-		inCluster(t, store.Capability, func(c *cluster) {
+		inCluster(t, func(c *cluster) {
 			c.set(func(m *machine) { m.proxyLimits = reached(limit) })
 			c.becomes(store.LimitReached)
 			c.store.View(func(v *store.View) {
@@ -36,7 +36,7 @@ func TestProblemNamesLimitServiceAndClient(t *testing.T) {
 }
 
 func TestLackOfMemoryIsOneProblem(t *testing.T) {
-	inCluster(t, store.Capability, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		c.set(func(m *machine) { m.table.NoMemoryAt, m.limits = time.Now(), reached(overlimit.SourcePorts) })
 		c.becomes(store.TableNoMemory)
 		c.stays(time.Minute, store.TableNoMemory)

@@ -13,7 +13,7 @@ import (
 )
 
 func TestBrokenLink(t *testing.T) {
-	inCluster(t, store.LevelMarks, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		c.set(func(m *machine) { m.suspected, m.unreached, m.givenUp = true, true, true })
 		c.stays(time.Minute, "")
 		c.set(func(m *machine) { m.givenUp = false })
@@ -27,7 +27,7 @@ func TestBrokenLink(t *testing.T) {
 }
 
 func TestBrokenPathOutlastsARestart(t *testing.T) {
-	inCluster(t, store.LevelMarks, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		c.set(func(m *machine) { m.paths = map[string]doctor.LinkFault{"n2": {Kind: doctor.FaultSilent, Port: 4789}} })
 		c.becomes(store.LinkBroken)
 		c.stop()
@@ -40,11 +40,12 @@ func TestBrokenPathOutlastsARestart(t *testing.T) {
 }
 
 func TestConnectedLinksAreOneProblem(t *testing.T) {
-	inCluster(t, store.LevelMarks, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		closed := doctor.LinkFault{Kind: doctor.FaultSilent, Port: 4789}.Encode()
 		report := func(node, peer string) {
 			n := &store.Node{}
 			n.ID, n.Status.State = node, swarm.NodeStateReady
+			n.Description = store.WithVersion(n.Description, "test")
 			storetest.Create(t, c.store, c.raft, n, &store.Conditions{
 				NodeID: node, List: []store.Condition{{Type: store.LinkBroken, Name: peer, Error: closed}},
 			})
@@ -60,7 +61,7 @@ func TestConnectedLinksAreOneProblem(t *testing.T) {
 }
 
 func TestServiceProblemPointsToTheLink(t *testing.T) {
-	inCluster(t, store.LevelMarks, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		for c.reasons() == "" {
 			c.set(requests(0, 100))
 			time.Sleep(interval)

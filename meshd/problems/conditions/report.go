@@ -12,9 +12,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
-
-	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -36,8 +33,6 @@ const (
 	// maxWord limits types and IDs, and maxText names and errors, in bytes.
 	maxWord, maxText               = 64, 400
 	reportsPerSecond, reportsBurst = 0.2, 10
-	// levelRetry is the pause while the level of the cluster is too low.
-	levelRetry = time.Minute
 )
 
 // bounded returns conditions as they are stored: sorted, with those of the node first, and with short texts that mark nothing as a
@@ -139,12 +134,8 @@ func (m *monitor) report(ctx context.Context, via rpc.Caller, addr string, log *
 				_, err = call(request{Replace: true, List: list})
 			}
 		}
-		switch known = err == nil; { // a call that has failed may still have been stored
-		case errdefs.IsNotImplemented(err):
-			return // the manager's upgrade ends the session
-		case errdefs.IsFailedPrecondition(err):
-			tick.Sleep(ctx, levelRetry)
-		case err != nil:
+		known = err == nil // a call that has failed may still have been stored
+		if err != nil {
 			log.Debug("cannot report conditions, retrying", "error", err)
 		}
 	}

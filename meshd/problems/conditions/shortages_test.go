@@ -14,7 +14,7 @@ func short(s recorder.Shortages) func(*machine) {
 }
 
 func TestShortages(t *testing.T) {
-	inCluster(t, store.LevelMarks, func(c *cluster) {
+	inCluster(t, func(c *cluster) {
 		c.set(short(recorder.Shortages{Throttled: true, Processes: true, Files: 1024}))
 		c.stays(time.Minute, "") // they only explain failures
 		c.set(short(recorder.Shortages{FullMount: "/data"}))

@@ -107,10 +107,6 @@ func changesSettings(e store.Event) bool {
 
 func judgePolicy(q *inquiry, p report.Policy) {
 	const advice = "`meshctl policy ls` has the details"
-	if p.Ignored {
-		q.warn(OfCluster(), checkPolicy, catalog.PolicyIgnored, "the rules have no effect until all managers have a newer meshd", advice)
-		return
-	}
 	for _, n := range p.Missing {
 		f := lateNode(q, n, checkPolicy, n.Hostname+" has not acknowledged the newest rules: "+cmp.Or(n.Error, n.Reason), advice)
 		if n.Reason == string(protocol.NodePending) {
@@ -146,7 +142,7 @@ func judgeRevocations(q *inquiry, late []report.LateNode) {
 	for _, n := range late {
 		if n.Reason != report.LateHeld {
 			f := lateNode(q, n.MissingNode, checkAccess, n.String(), n.Advice())
-			if len(n.Changes) == 0 || n.Reason == report.LateUnconfirmed || n.Reason == report.LateUpdating || n.Age < fresh {
+			if len(n.Changes) == 0 || n.Reason == report.LateUpdating || n.Age < fresh {
 				q.excuse(f)
 			}
 			q.Passed(q.Now.Add(fresh - n.Age))

@@ -17,7 +17,7 @@ import (
 const (
 	// rootWarning is the remaining validity below which the root certificate is a problem.
 	rootWarning = 30 * 24 * time.Hour
-	// upgradeTime is how long an upgrade may hold the level before it counts as abandoned.
+	// upgradeTime is how long an upgrade may keep the level from rising before it counts as abandoned.
 	upgradeTime = time.Hour
 	// joinTime is how long the number of managers may be even while further ones join.
 	joinTime = 40 * time.Second
@@ -75,19 +75,26 @@ func judgeLevel(q *inquiry) {
 	case q.LevelHolder() == report.HeldByUpgrade:
 		f := q.note(OfCluster(), check, catalog.UpgradeUnfinished, held+" by an upgrade that is not finished",
 			"finish it with `meshctl node upgrade`; or "+release)
-		if f.Since = q.Cluster().UpdatedAt; q.Problem(f.id()) != nil {
-			f.Since = q.Problem(f.id()).Since
-		}
-		if q.Passed(f.Since.Add(upgradeTime)) {
-			f.Severity = store.SeverityWarning
-		}
+		warnIfAbandoned(q, f, q.Cluster().UpdatedAt)
 	case q.LevelHolder() != "":
 		q.note(OfCluster(), check, catalog.LevelHeld, held, release)
 	case obstacle != "":
-		f := q.warn(OfCluster(), check, catalog.LevelBlocked,
+		f := q.note(OfCluster(), check, catalog.LevelBlocked,
 			fmt.Sprintf("the swarm is at level %d and cannot rise to %d", q.Level(), store.Capability), obstacle)
 		f.For, f.CausedBy = underWay, anyDown(keysOf(managersOf(q.View))...)
+		warnIfAbandoned(q, f, q.Now) // the managers may be upgraded one by one, without a hold
 		q.guardAdvice()
+	}
+}
+
+// warnIfAbandoned turns the note about an upgrade into a warning after upgradeTime. since is its beginning, unless it is listed already.
+func warnIfAbandoned(q *inquiry, f *Finding, since time.Time) {
+	f.Since = since
+	if listed := q.Problem(f.id()); listed != nil {
+		f.Since = listed.Since
+	}
+	if q.Passed(f.Since.Add(upgradeTime)) {
+		f.Severity = store.SeverityWarning
 	}
 }
 

@@ -24,9 +24,9 @@ func judgeDevices(q *inquiry) {
 		f.Severity, f.For, f.CausedBy = store.SeverityError, underWay, anyDown(keysOf(entries)...)
 	}
 	for _, n := range q.Nodes() {
-		if placement.Reached(n) && !n.Supports(feature.Devices) {
+		if placement.Reached(n) && !n.Supports(feature.EBPF) {
 			q.warn(OfNode(n), check, catalog.DevicesUnsupported, "devices may not reach the tasks on node "+OfNode(n).Name,
-				"give it a current meshd with the eBPF data path, or remove it").For = underWay
+				"give it the eBPF data path, or remove it").For = underWay
 		}
 	}
 	for _, d := range q.Devices() {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/docker/go-units"
 
-	"github.com/meshd/meshd/meshd/problems/catalog"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -61,13 +60,4 @@ func describeLargest(c *Case, is store.Condition) (what, advice string) {
 		return "the log of container " + is.Name, advice
 	}
 	return "", ""
-}
-
-// judgeLogLimit tells the users of an upgraded cluster about the setting.
-func judgeLogLimit(q *inquiry) {
-	q.reads(store.KindCluster)
-	if q.Cluster().LogLimit() == "" {
-		q.note(OfCluster(), "logs", catalog.LogsUnlimited, "the log of a task can fill its disk, unless its service or its engine sets a limit",
-			limitLogs+" limits the logs of new tasks; the value off ends this note")
-	}
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/control"
-	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -37,7 +36,6 @@ func All() []Judge {
 		nodeJudge(),
 		serviceJudge(),
 		eachService(wasScaled, judgeScaling),
-		eachService(primary.Used, judgePrimarySupport),
 		wholeTopic(nil, judgeSize),
 		wholeTopic(nil, judgeLevel),
 		wholeTopic(nil, judgeRoot),
@@ -45,10 +43,8 @@ func All() []Judge {
 		wholeTopic(nil, judgeDevices),
 		wholeTopic(nil, judgeSchedules),
 		wholeTopic(nil, judgePassword),
-		wholeTopic(nil, judgeLogLimit),
 		wholeTopic(keepsBackups, judgeVolumeHealth),
 		wholeTopic(hasVolumes, judgeData),
-		wholeTopic(hasVolumes, judgeLeftBehind),
 		eachService(hasMounts, judgeVolumeOptions),
 		wholeTopic(hasMounts, judgeTwins),
 		eachService(hasMounts, judgeRename),

@@ -1,7 +1,9 @@
 package judge
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
 
@@ -22,6 +24,9 @@ const restartTime, rebootTime = 10 * time.Second, 45 * time.Second
 // namedTasks limits a list of tasks in the cause of a problem.
 const namedTasks = 3
 
+// plainVersion matches the versions that a problem may name. Nodes report their own.
+var plainVersion = regexp.MustCompile(`^[\w.+~:-]{1,64}$`)
+
 func nodeJudge() Judge {
 	return Judge{
 		Keys: func(v *store.View) []string { return keysOf(v.Nodes()) },
@@ -41,7 +46,6 @@ func nodeJudge() Judge {
 			if n := c.Node(id); n != nil {
 				judgePresence(c, n)
 				judgeFullDisk(c, n)
-				judgeDowngrade(c, n)
 			}
 		},
 	}
@@ -67,6 +71,12 @@ func judgePresence(c *Case, n *store.Node) {
 		f.Advice = "give the machine a name and an address of its own, or remove the other node if it is gone: `docker node rm`"
 	case down && n.Why() == reasons.Left:
 		f.Severity, f.Cause, f.Advice = store.SeverityNote, name+" has left the swarm", "remove it from the list: "+remove
+	case n.TooOld():
+		version := cmp.Or(plainVersion.FindString(n.MeshdVersion()), "unknown version")
+		f.Reason = catalog.NodeTooOld
+		f.Cause = fmt.Sprintf("%s is refused, because its meshd (%s) is too old: its containers keep running, "+
+			"but the cluster cannot manage them and may start their replacements", name, version)
+		f.Advice = "upgrade meshd on it, and reboot it. If it is gone for good: " + remove
 	case down && !manager && n.Spec.Availability == swarm.NodeAvailabilityDrain:
 		f.Severity, f.Cause, f.Advice = store.SeverityNote, name+" is drained and down", "if it is gone for good: "+remove
 	case n.Stopping:

@@ -68,14 +68,3 @@ func (sc *serviceCase) reportLostPrimary() {
 		}})
 	}
 }
-
-// judgePrimarySupport reports nodes that have joined, or gone back to an earlier version, after a service got the label.
-func judgePrimarySupport(q *inquiry, s *store.Service) {
-	q.reads(store.KindNode)
-	if err := primary.Supported(q.View); err != nil {
-		q.Report(Finding{For: maxRecovery, Problem: store.Problem{
-			Subject: OfService(s), Check: "primary", Reason: catalog.PrimaryIgnored, Severity: store.SeverityError,
-			Cause: "older nodes lead the clients of service " + s.Spec.Name + " to all of its tasks", Advice: err.Error(),
-		}})
-	}
-}

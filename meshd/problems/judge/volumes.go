@@ -5,9 +5,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/meshd/problems/catalog"
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -85,25 +83,5 @@ func judgeVolumeOptions(q *inquiry, s *store.Service) {
 	}
 	for _, reason := range volumes.IgnoredOptions(q.View, s, services.Tasks(s.Spec.Mode, 0)) {
 		q.warn(OfService(s), checkVolumes, catalog.OptionsIgnored, "service "+s.Spec.Name+": "+reason, volumes.OptionsAdvice)
-	}
-}
-
-// judgeLeftBehind advises a swarm of an earlier version to keep tasks with their volumes.
-func judgeLeftBehind(q *inquiry) {
-	const named = 5
-	q.reads(store.KindCluster)
-	if volumes.RequireHome(q.Cluster()) || q.Cluster().Spec.Labels[label.Volume] != "" {
-		return
-	}
-	var names []string
-	for _, s := range q.Services() {
-		if value := s.Spec.Labels[label.Volume]; hasVolumes(s) && value != volumes.Pinned && value != volumes.Anywhere && len(volumes.Owned(s.Spec.Mode, &s.Spec.TaskTemplate)) > 0 {
-			names = append(names, s.Spec.Name)
-		}
-	}
-	if len(names) > 0 {
-		q.note(OfCluster(), checkVolumes, catalog.VolumesLeftBehind,
-			"if their node is down or drained, tasks of "+phrase.Some(names, named)+" start elsewhere with empty volumes",
-			"let them wait for their data: `meshctl swarm update --volumes pinned`; give caches the label mesh.volume=anywhere first")
 	}
 }

@@ -2,14 +2,11 @@ package judge
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
-	"github.com/meshd/meshd/meshd/problems/catalog"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
@@ -60,17 +57,4 @@ func waitingServerAdvice(v *store.View, s *store.Service) string {
 		}
 	}
 	return oneServerAdvice(s)
-}
-
-// judgeDowngrade reports a node that has stamped its volumes, and no longer can.
-func judgeDowngrade(c *Case, n *store.Node) {
-	stamped := func(v *store.Volume) bool { return !v.Written.IsZero() && len(v.Services) > 0 }
-	if n.Supports(feature.Compose) || !slices.ContainsFunc(c.VolumesOnNode(n.ID), stamped) { // stamps came with that feature
-		return
-	}
-	c.Report(Finding{Problem: store.Problem{
-		Subject: OfNode(n), Check: checkVolumes, Reason: catalog.NodeDowngraded, Severity: store.SeverityWarning,
-		Cause:  "node " + OfNode(n).Name + " has an earlier meshd again; if it has returned to a snapshot, its tasks use old data",
-		Advice: "check its data. Once it is upgraded again, it tells whether its volumes are outdated",
-	}})
 }

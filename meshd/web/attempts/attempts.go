@@ -19,7 +19,7 @@ const (
 	Silent            // without a response
 )
 
-// Counts has numbers of attempts. A proxy of an earlier version reports only the first three.
+// Counts has numbers of attempts.
 type Counts struct {
 	Total, Failed, Succeeded int64
 	// Refused and Silent are among Failed.

@@ -121,12 +121,12 @@ func Parse(labels map[string]string) ([]Route, error) {
 			}
 			continue
 		}
-		if known(rest) {
+		if label.IsRouteSetting(rest) {
 			common[rest] = labels[l]
 			continue
 		}
 		name, setting, _ := strings.Cut(rest, ".")
-		if !known(setting) || !routeName.MatchString(name) {
+		if !label.IsRouteSetting(setting) || !routeName.MatchString(name) {
 			problems = append(problems, unknown(l, name, setting))
 			continue
 		}

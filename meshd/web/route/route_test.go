@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -117,15 +118,39 @@ func parseLabels(text string) map[string]string {
 	return labels
 }
 
-func TestGuardAgainstOldProxies(t *testing.T) {
-	for text, want := range map[string]bool{
-		"auth=users header.block=1 block.path=/b block.header.users=1 block.client-ca=": false,
-		"forward-auth=login": true, "a.path=/a a.block=true": true, "request-header.host=b": true, "tls=optional": true, "a.host=*": true,
-	} {
-		labels := label.GuardHTTP(parseLabels("host=a.example " + text))
-		if _, err := Parse(labels); err != nil || (labels[label.HTTPHeader] != "") != want {
-			t.Errorf("%s becomes %v, %v; want a guard: %v", text, labels, err, want)
+func TestEveryDeclaredSettingHasAReader(t *testing.T) {
+	for _, l := range label.All() {
+		name, ofRoute := strings.CutPrefix(l.Name, label.HTTP+".")
+		declared := ofRoute && label.IsRouteSetting(name)
+		if read := readers[name] != nil || name == headerSetting || name == requestHeaderSetting; ofRoute && declared != read {
+			t.Errorf("%s: a setting of routes: %v, has a reader: %v", l.Name, declared, read)
 		}
+	}
+}
+
+func TestSettingsOfLaterReleasesAreNotIgnored(t *testing.T) {
+	for text, later := range map[string]bool{
+		"passkey=users": true, "api.path=/api api.passkey=users": true, "Api.passkey=users": true,
+		"auth=users header.passkey=1 api.path=/api api.request-header.passkey=1": false, "Api.auth=users": false,
+	} {
+		labels := parseLabels("host=a.example " + text)
+		served := func(labels map[string]string, known bool) bool {
+			return len(NewTable([]web.Service{{ID: "a", Labels: labels, KnownSettings: known}}).Targets()) > 0
+		}
+		if served(labels, true) == later {
+			t.Errorf("%s from a later manager: want it served: %v", text, !later)
+		}
+		if !served(labels, false) || !served(label.WithoutUnknownSettings(labels), true) {
+			t.Errorf("%s as a stored typing error is not served", text)
+		}
+	}
+}
+
+func TestGuardOfRelease07IsIgnored(t *testing.T) {
+	labels := parseLabels("host=a.example forward-auth=login")
+	labels[label.HTTPHeader] = "this service needs a newer meshd on this node"
+	if routes, err := Parse(labels); err != nil || len(routes) != 1 {
+		t.Errorf("got %d routes and %v, want 1", len(routes), err)
 	}
 }
 

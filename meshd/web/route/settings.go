@@ -104,12 +104,6 @@ func words() []string {
 	return slices.Sorted(slices.Values(append(slices.Collect(maps.Keys(readers)), headerSetting+".NAME", requestHeaderSetting+".NAME")))
 }
 
-// known reports whether setting is a valid setting name.
-func known(setting string) bool {
-	kind, _, _ := strings.Cut(setting, ".")
-	return readers[setting] != nil || kind == headerSetting || kind == requestHeaderSetting
-}
-
 // parse parses the settings of one route. A label with an empty value is ignored.
 func parse(name string, values map[string]string) (Route, error) {
 	r := Route{Name: name, Protocol: HTTP}

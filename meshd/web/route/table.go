@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // Table holds the routes of all services. It is immutable, and so safe for concurrent use.
@@ -60,6 +61,10 @@ func NewTable(services []web.Service) *Table {
 		return cmp.Or(a.Created.Compare(b.Created), strings.Compare(a.ID, b.ID))
 	})
 	for _, s := range order {
+		if l := laterSetting(s); l != "" { // it may be a new kind of login
+			t.report(s, "this node does not serve it, because its meshd does not know the label "+l+": upgrade it")
+			continue
+		}
 		routes, err := Parse(s.Labels)
 		if err != nil {
 			t.report(s, err.Error())
@@ -80,6 +85,16 @@ func NewTable(services []web.Service) *Table {
 		}
 	}
 	return t
+}
+
+// laterSetting returns a label of a service that only a later release knows, or "" if there is none.
+func laterSetting(s *web.Service) (first string) {
+	for l := range s.Labels {
+		if s.KnownSettings && label.IsUnknownSetting(l) && (first == "" || l < first) {
+			first = l
+		}
+	}
+	return first
 }
 
 func (t *Table) report(s *web.Service, text string) {

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// refresh is how long secrets are cached. Earlier managers do not announce that a secret was removed and recreated under the same name.
+	// refresh is how long secrets are cached.
 	refresh = time.Minute
 	// retry is the pause after a failed request.
 	retry = 2 * time.Second

@@ -60,8 +60,6 @@ func (s *Storage) open(ctx context.Context, path string, in any) (io.ReadCloser,
 		return nil, fmt.Errorf("%s: %w", failure.Message, errBehind)
 	case http.StatusBadRequest, http.StatusForbidden:
 		return nil, errors.New(failure.Message)
-	case http.StatusNotImplemented:
-		return nil, fmt.Errorf("a manager has an earlier version of meshd, which does not store certificates: upgrade it (%s)", failure.Message)
 	}
 	return nil, fmt.Errorf("%s: %w", failure.Message, errRetry)
 }

@@ -14,13 +14,12 @@ import (
 	"github.com/meshd/meshd/meshd/web/storage/message"
 )
 
-// While a cluster is upgraded, a manager may not know the storage yet. Users have to see that.
-func TestManagersOfAnEarlierVersion(t *testing.T) {
-	var upgraded atomic.Bool
+func TestErrEndsWhenTheManagerAccepts(t *testing.T) {
+	var accepts atomic.Bool
 	meshd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case !upgraded.Load():
-			http.Error(w, `{"Message": "unknown path"}`, http.StatusNotImplemented)
+		case !accepts.Load():
+			http.Error(w, `{"Message": "not allowed"}`, http.StatusForbidden)
 		case r.URL.Path == message.PathWatch:
 			_, _ = w.Write([]byte(`{"All": true, "Index": 7}`))
 			w.(http.Flusher).Flush()
@@ -45,9 +44,9 @@ func TestManagersOfAnEarlierVersion(t *testing.T) {
 			}
 		}
 	}
-	until("an error that says what to do", func(err error) bool { return err != nil && strings.Contains(err.Error(), "upgrade it") })
-	upgraded.Store(true)
-	until("no error after the upgrade", func(err error) bool { return err == nil })
+	until("the manager's error", func(err error) bool { return err != nil && strings.Contains(err.Error(), "not allowed") })
+	accepts.Store(true)
+	until("no error", func(err error) bool { return err == nil })
 	cancel()
 	<-ended
 }

@@ -20,7 +20,7 @@ type area struct {
 }
 
 // assignAreas divides all hosts into areas, and gives them to the services.
-func assignAreas(all []*source, cfg Config) {
+func assignAreas(all []*source) {
 	native := map[place]*source{}
 	for _, s := range all {
 		for _, r := range s.native {
@@ -31,11 +31,7 @@ func assignAreas(all []*source, cfg Config) {
 	}
 	hosts := routersByHost(all)
 	for _, host := range sorted(hosts) {
-		areas := divide(host, hosts[host])
-		if cfg.OldNodes {
-			areas = forOldNodes(areas)
-		}
-		for _, a := range areas {
+		for _, a := range divide(host, hosts[host]) {
 			for _, s := range a.services {
 				if other := native[a.place]; other != nil {
 					s.report("%s%s is served by the labels %s of service %s instead", host, a.path, label.HTTP, other.name)

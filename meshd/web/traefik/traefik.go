@@ -28,8 +28,6 @@ const (
 // Config holds what a translation needs to know of the swarm.
 type Config struct {
 	Mode string // Off, On or All
-	// OldNodes restricts routes to the settings of level 1. Such nodes ignore all others, and would serve without them.
-	OldNodes bool
 }
 
 // Service is a service of the swarm.
@@ -43,8 +41,6 @@ type Result struct {
 	// Labels are all labels of the service. Routes of earlier translations are replaced.
 	Labels   map[string]string
 	Problems []string
-	// Incomplete is true if a restriction covers fewer paths than in Traefik because of Config.OldNodes.
-	Incomplete bool
 }
 
 // source is a service during a translation.
@@ -95,7 +91,7 @@ func Translate(services []Service, cfg Config) map[string]Result {
 	for _, s := range routed {
 		s.readRouters(shared, cfg.Mode)
 	}
-	assignAreas(all, cfg)
+	assignAreas(all)
 	out := map[string]Result{}
 	for _, s := range all {
 		s.writeRoutes()
@@ -120,6 +116,9 @@ func (s settings) guards() [4]string {
 }
 
 func (s settings) guarded() bool { return s.guards() != [4]string{} }
+
+// nobody is a list of networks without any client.
+const nobody = "0.0.0.0/32"
 
 // writeRoutes adds the service's areas to its labels.
 func (s *source) writeRoutes() {

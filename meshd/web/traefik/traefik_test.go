@@ -77,16 +77,15 @@ var cases = map[string]struct{ labels, want, problem string }{
 		"traefik.frontend.rule=Host:a.example;PathPrefixStrip:/x\ntraefik.port=81\ntraefik.frontend.auth.basic.users=" + user,
 		open + " 1.match=prefix 1.path=/x 1.port=81 1.strip=true 1.users=" + user, "",
 	},
-	"v1 segment":       {"traefik.ui.frontend.rule=Host:a.example\ntraefik.ui.port=81", open + " 1.port=81 1.tls=optional", ""},
-	"v1 inherited":     {"traefik.ui.frontend.rule=Host:a.example\ntraefik.port=81\ntraefik.frontend.auth.basic=" + user, closed + " 1.tls=optional", "auth.basic"},
-	"v1 unknown":       {"traefik.frontend.rule=Host:a.example\ntraefik.frontend.auth.digest.users=x", closed + " 1.tls=optional", "digest"},
-	"old nodes: users": {with + "m:x.basicauth.users=" + user, "1.allow=0.0.0.0/32 " + open, "upgraded"},
-	"old nodes: path":  {site + admin + "m:x.ipallowlist.sourcerange=::1", open + " 2.allow=::1 2.host=a.example 2.path=/admin", "/admin.php"},
+	"v1 segment": {"traefik.ui.frontend.rule=Host:a.example\ntraefik.ui.port=81", open + " 1.port=81 1.tls=optional", ""},
+	"v1 inherited": {"traefik.ui.frontend.rule=Host:a.example\ntraefik.port=81\ntraefik.frontend.auth.basic=" + user,
+		closed + " 1.tls=optional", "auth.basic"},
+	"v1 unknown": {"traefik.frontend.rule=Host:a.example\ntraefik.frontend.auth.digest.users=x", closed + " 1.tls=optional", "digest"},
 }
 
 func TestTranslate(t *testing.T) {
 	for name, c := range cases {
-		r := Translate(services(c.labels), Config{All, strings.HasPrefix(name, "old nodes")})["0"]
+		r := Translate(services(c.labels), Config{Mode: All})["0"]
 		var got []string
 		for _, l := range sorted(r.Labels) {
 			if rest, ok := strings.CutPrefix(l, label.Translated); ok && r.Labels[l] != "" {
@@ -146,19 +145,18 @@ func TestRandomRules(t *testing.T) {
 // Any labels give valid routes without conflicts, and a second translation changes nothing.
 func FuzzTranslate(f *testing.F) {
 	for _, c := range cases {
-		f.Add(c.labels, false)
-		f.Add(c.labels, true)
+		f.Add(c.labels)
 	}
-	f.Fuzz(func(t *testing.T, text string, old bool) {
+	f.Fuzz(func(t *testing.T, text string) {
 		in := services(text)
-		results := Translate(in, Config{All, old})
+		results := Translate(in, Config{Mode: All})
 		if problems := tableOf(results).Problems(); len(problems) > 0 && !strings.Contains(text, label.HTTP) {
 			t.Errorf("the routes have problems: %v", problems)
 		}
 		for i := range in {
 			in[i].Labels = results[in[i].Name].Labels
 		}
-		for name, r := range Translate(in, Config{All, old}) {
+		for name, r := range Translate(in, Config{Mode: All}) {
 			if !maps.Equal(r.Labels, results[name].Labels) {
 				t.Errorf("the second translation is %v, want %v", r.Labels, results[name].Labels)
 			}

@@ -221,12 +221,6 @@ func (r *Runtime) reserveNames(ctx context.Context) {
 	}
 }
 
-func (r *Runtime) protectDirectories(ctx context.Context) {
-	if err := r.ProtectDirectories(ctx); err != nil && ctx.Err() == nil && !errdefs.IsUnavailable(err) {
-		r.log.Warn("cannot protect the directories of projects from a deletion of the engine's data", "error", err)
-	}
-}
-
 // followChanges signals when the result of Attached, Volumes or Describe may have changed.
 func (r *Runtime) followChanges(ctx context.Context) error {
 	var reserving sync.WaitGroup
@@ -243,7 +237,6 @@ func (r *Runtime) followChanges(ctx context.Context) error {
 		r.volumes.Notify()
 		r.description.Notify()
 		reserving.Go(func() { r.reserveNames(ctx) })
-		reserving.Go(func() { r.protectDirectories(ctx) })
 		for open := true; open; {
 			select {
 			case m := <-stream.Messages:

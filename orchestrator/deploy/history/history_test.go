@@ -17,7 +17,7 @@ func TestLifeOfAHistory(t *testing.T) {
 		s, p := storetest.New()
 		b, web := Book{s, p}, &store.Service{}
 		web.ID = "web"
-		storetest.Create(t, s, p, &store.Cluster{Level: store.LevelKinds}, web)
+		storetest.Create(t, s, p, &store.Cluster{Level: store.Capability}, web)
 		go NewLoop(s, p, slog.New(slog.DiscardHandler)).Run(t.Context())
 		send := func(id, version string) {
 			b.Open(t.Context(), store.Deploy{ID: id, Stack: "shop"})

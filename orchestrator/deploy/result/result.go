@@ -1,7 +1,7 @@
 // Package result decides whether changed services run as requested.
 //
 // The leader stores the result for each deploy of a stack (package history). meshctl applies the same pure functions to what the API shows,
-// for its progress, for single services and for managers of earlier versions.
+// for its progress and for single services.
 package result
 
 import "github.com/meshd/meshd/orchestrator/tasklife/reasons"

@@ -14,15 +14,10 @@ import (
 
 // ErrCannotFilter refuses a container whose policy would not be enforced.
 var ErrCannotFilter = rpc.Errorf(errdefs.ErrFailedPrecondition,
-	"network policy applies to the container or its networks, and this node cannot enforce it: upgrade its meshd or its kernel")
+	"network policy applies to the container or its networks, and this node cannot enforce it: upgrade its kernel")
 
 // admitPolicy returns an error if the policy of a requested attachment would not be enforced.
 func admitPolicy(v *store.View, t *store.Task, canFilter bool) error {
-	if len(t.Labels) > 0 {
-		if err := v.Require("network policy", store.Need{Level: store.LevelKinds}); err != nil {
-			return err
-		}
-	}
 	if !canFilter && netpolicy.NewDemand(v).Needs(t) {
 		return ErrCannotFilter
 	}

@@ -157,9 +157,6 @@ func SplitLocal(v *store.View, req *protocol.AttachRequest) ([]protocol.LocalTo,
 		if err := checkAttachable(n); err != nil {
 			return nil, err
 		}
-		if !req.Local {
-			return nil, rpc.Errorf(errdefs.ErrNotImplemented, "network %s has to be created by the node, which its version of meshd does not support: upgrade it", n.Spec.Name)
-		}
 		out = append(out, protocol.LocalTo{Target: to.Target, Network: render.LocalNetwork(n)})
 	}
 	req.Networks = slices.Clip(others)

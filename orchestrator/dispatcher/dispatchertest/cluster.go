@@ -29,7 +29,7 @@ func New(t *testing.T) *Cluster {
 	w := &Cluster{T: t}
 	w.Store, w.Proposer = storetest.New()
 	w.Change(func(tx *store.Tx) {
-		tx.Create(&store.Cluster{})
+		tx.Create(&store.Cluster{Level: store.Capability})
 		tx.Create(Network(MeshNet, 4096, "10.255.0.0/16", true))
 		tx.Create(Network(UserNet, 4097, "10.0.0.0/24", false))
 		for _, id := range []string{"n1", "n2", "n3"} {

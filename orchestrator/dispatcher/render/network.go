@@ -91,7 +91,7 @@ func Network(v *store.View, n *store.Network) protocol.Network {
 		HTTP: http, Restricted: restricted, Floating: addresses,
 		ID: n.ID, Name: n.Spec.Name, VNI: n.VNI,
 		Ingress: n.Spec.Ingress, Internal: n.Spec.Internal, Encrypted: n.Encrypted(),
-		Subnets: subnets(n), Options: options(v, n), Attachable: n.Spec.Attachable, Labels: n.Spec.Labels,
+		Subnets: subnets(n), Options: options(n), Attachable: n.Spec.Attachable, Labels: n.Spec.Labels,
 	}
 }
 
@@ -114,10 +114,9 @@ func subnets(n *store.Network) []protocol.Subnet {
 	return out
 }
 
-// options returns the options with which a network was created. Its DriverState has only the VNI. Managers of the first level send
-// none, and a network loses long packets while its nodes disagree about the MTU.
-func options(v *store.View, n *store.Network) map[string]string {
-	if v.Level() >= store.LevelKinds && n.Spec.DriverConfiguration != nil {
+// options returns the options with which a network was created. Its DriverState has only the VNI.
+func options(n *store.Network) map[string]string {
+	if n.Spec.DriverConfiguration != nil {
 		return n.Spec.DriverConfiguration.Options
 	}
 	return nil
@@ -146,7 +145,8 @@ func Service(v *store.View, s *store.Service, n *store.Network) protocol.Service
 	if n.Spec.Ingress {
 		out.Ports = openPorts(s)
 		if label.AsksHTTP(s.Active().Labels) {
-			out.Created, out.Labels, out.Held = s.CreatedAt, label.GuardHTTP(out.Labels), heldByVolumes(v, s)
+			out.Created, out.Held = s.CreatedAt, heldByVolumes(v, s)
+			out.Labels, out.KnownSettings = label.WithoutUnknownSettings(out.Labels), true
 			out.OwnAuth, out.FullName = s.Confined.ForwardAuth, s.Confined.ShortName
 		}
 	} else {

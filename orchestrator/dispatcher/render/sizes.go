@@ -16,19 +16,12 @@ type Sizes struct {
 	// byKind has the size of one assignment of each kind in bytes, without files. Others are about
 	// as large.
 	byKind map[string]int
-	// referable has the first complete assignment of each kind, by task ID. It is nil if the node
-	// does not support references.
+	// referable has the first complete assignment of each kind, by task ID.
 	referable map[string]string
 }
 
-// NewSizes returns the Sizes for one message. refer says that the node supports references.
-func NewSizes(refer bool) Sizes {
-	s := Sizes{byKind: map[string]int{}}
-	if refer {
-		s.referable = map[string]string{}
-	}
-	return s
-}
+// NewSizes returns the Sizes for one message.
+func NewSizes() Sizes { return Sizes{byKind: map[string]int{}, referable: map[string]string{}} }
 
 // assignmentKind returns a key that is the same for tasks whose assignments have the same values in
 // all fields that Assignment.Refer omits.
@@ -53,7 +46,7 @@ func (s Sizes) Refer(a protocol.Assignment, t *store.Task) (protocol.Assignment,
 
 // AddReferable allows later assignments to refer to this one.
 func (s Sizes) AddReferable(a protocol.Assignment, t *store.Task) {
-	if s.referable != nil && a.Like == "" && !t.Attached() {
+	if a.Like == "" && !t.Attached() {
 		s.referable[assignmentKind(t)] = t.ID
 	}
 }

@@ -94,8 +94,8 @@ func (c Client) trySources(ctx context.Context, image string, ways Ways) error {
 // pullAlone pulls without the advice of a manager. A registry's refusal is not final then, because the image may be in none.
 func pullAlone(ctx context.Context, ways Ways, askErr error) error {
 	err := ways.Pull(ctx)
-	if err == nil || errdefs.IsNotImplemented(askErr) {
-		return err
+	if err == nil {
+		return nil
 	}
 	return rpc.Errorf(ErrNoSource, "no manager says which nodes have it (%v), and the pull failed: %v", askErr, err)
 }

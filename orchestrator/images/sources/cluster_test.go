@@ -52,7 +52,7 @@ func simulate(t *testing.T, nodes int, test func(*cluster)) {
 		c.registry = func(context.Context, string) error { return nil }
 		c.store, c.proposer = storetest.New()
 		template := swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: appRef}}
-		c.create(&store.Cluster{Level: store.LevelKinds}, &store.Spec{ServiceID: "web", Template: template},
+		c.create(&store.Cluster{Level: store.Capability}, &store.Spec{ServiceID: "web", Template: template},
 			&store.Service{Service: swarm.Service{ID: "web", Spec: swarm.ServiceSpec{TaskTemplate: template}}})
 		for _, id := range names(nodes) {
 			c.create(&store.Node{Node: swarm.Node{ID: id, Description: store.WithVersion(swarm.NodeDescription{Hostname: id}, "test")}})

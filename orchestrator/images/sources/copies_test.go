@@ -37,7 +37,7 @@ func (c *cluster) setState(node string, state swarm.NodeState) {
 
 func TestCopies(t *testing.T) {
 	simulate(t, 6, func(c *cluster) {
-		c.node("n1", func(n *store.Node) { n.Description.Engine.Labels = nil }) // an earlier version
+		c.node("n1", func(n *store.Node) { n.Stopping = true })
 		c.node("n2", func(n *store.Node) {
 			n.Description = store.WithVersion(n.Description, "test")
 			n.Description.Engine.Labels[label.DiskFull] = "space"

@@ -131,12 +131,10 @@ func (s *Server) answer(ctx context.Context, req relayed) (reply protocol.ImageR
 
 // stepLocked handles a request about one image. If the node has to wait, turns says when to try again.
 func (s *Server) stepLocked(v *store.View, image Name, req relayed) (reply protocol.ImageReply, turns <-chan struct{}, err error) {
-	switch {
-	case v.Level() < store.LevelKinds:
-		return reply, nil, rpc.Errorf(errdefs.ErrNotImplemented, "nodes share images from cluster level %d", store.LevelKinds)
-	case req.Step == protocol.ImagePermit:
+	if req.Step == protocol.ImagePermit {
 		return reply, nil, s.permit(v, req.Peer, image)
-	case req.Step == protocol.ImageQuit: // the task may have ended
+	}
+	if req.Step == protocol.ImageQuit { // the task may have ended
 		if sp := s.spreads[image.Key()]; sp != nil {
 			sp.end(req.Node, false)
 		}

@@ -77,10 +77,6 @@ func TestRegistryDown(t *testing.T) {
 			c.silent["n1"] = true
 			c.start("n1")(ErrNoSource, managerTimeout+pullTime, 1)
 		},
-		"old managers": func(c *cluster) {
-			c.change(func(tx *store.Tx) { tx.Update(&store.Cluster{Swarm: tx.Cluster().Swarm}) })
-			c.start(names(7)...)(errDown, pullTime, 7)
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 7, func(c *cluster) {

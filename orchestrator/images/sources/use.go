@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -127,9 +126,7 @@ func Available(v *store.View, o *store.Image) []string {
 }
 
 // serves reports whether a node, which may be nil, can send and receive images.
-func serves(n *store.Node) bool {
-	return placement.Reached(n) && !n.Stopping && n.Supports(feature.ImageTransfer)
-}
+func serves(n *store.Node) bool { return placement.Reached(n) && !n.Stopping }
 
 func isManager(n *store.Node) bool { return n.Spec.Role == swarm.NodeRoleManager }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -31,7 +30,7 @@ func Admit(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error {
 	if err != nil {
 		return invalid("%v", err)
 	}
-	return cmp.Or(v.Require("label "+label.Egress, store.Need{Level: store.LevelKinds}), origin.check(v), checkTasks(v, old))
+	return cmp.Or(origin.check(v), checkTasks(v, old))
 }
 
 func invalid(format string, args ...any) error {
@@ -51,14 +50,11 @@ func (o Origin) check(v *store.View) error {
 	if o.Node == "" {
 		return nil
 	}
-	n, all := v.Node(o.Node), v.Nodes()
-	if i := slices.IndexFunc(all, func(n *store.Node) bool { return n.Hostname() == o.Node && !n.HostnameTaken() }); n == nil && i >= 0 {
-		n = all[i]
-	}
-	if n == nil {
+	named := func(n *store.Node) bool { return n.Hostname() == o.Node && !n.HostnameTaken() }
+	if v.Node(o.Node) == nil && !slices.ContainsFunc(v.Nodes(), named) {
 		return invalid("no node has the hostname or the ID %.100q", o.Node)
 	}
-	return checkNode(n)
+	return nil
 }
 
 // checkTasks returns an error if a task of the service, which may be nil, would go on without the address.
@@ -75,18 +71,6 @@ func checkTasks(v *store.View, s *store.Service) error {
 				return invalid("task %s is still on network %s: remove the network first, and add the label once the tasks are replaced", t.ID, name)
 			}
 		}
-		if n := v.Node(t.NodeID); n != nil && tasklife.Placed(t) {
-			if err := checkNode(n); err != nil {
-				return err
-			}
-		}
 	}
 	return nil
-}
-
-func checkNode(n *store.Node) error {
-	if n.Supports(feature.Routing) {
-		return nil
-	}
-	return errdefs.ErrFailedPrecondition.WithMessage(fmt.Sprintf("label %s needs a newer meshd on node %s", label.Egress, cmp.Or(n.Hostname(), n.ID)))
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
@@ -32,13 +31,13 @@ func FuzzParse(f *testing.F) {
 }
 
 func TestAdmit(t *testing.T) {
-	current, earlier, address, task := &store.Node{}, &store.Node{}, &store.Address{}, &store.Task{}
-	current.ID, current.Description.Hostname, current.Description.Engine.Plugins = "n1", "edge", []swarm.PluginDescription{store.Plugin(feature.Routing)}
-	earlier.ID, earlier.Description.Hostname = "n2", "legacy"
+	edge, address, task := &store.Node{}, &store.Address{}, &store.Task{}
+	edge.ID, edge.Description.Hostname = "n1", "edge"
 	address.ID, address.Addr = "a1", netip.MustParseAddr("192.0.2.10")
-	task.ID, task.ServiceID, task.NodeID, task.DesiredState, task.Status.State = "t1", "web", "n2", swarm.TaskStateRunning, swarm.TaskStateRunning
+	task.ID, task.ServiceID, task.NodeID = "t1", "web", "n1"
+	task.DesiredState, task.Status.State = swarm.TaskStateRunning, swarm.TaskStateRunning
 	st, p := storetest.New()
-	storetest.Create(t, st, p, &store.Cluster{Level: store.LevelKinds}, current, earlier, task)
+	storetest.Create(t, st, p, &store.Cluster{Level: store.Capability}, edge, task)
 	storetest.Create(t, st, p, address)
 	web, onHost, hostTask := &store.Service{}, &store.Service{}, *task
 	onHost.ID, hostTask.ID, hostTask.ServiceID, hostTask.NodeID, hostTask.SpecVersion = "agent", "t2", "agent", "n1", 1
@@ -55,13 +54,12 @@ func TestAdmit(t *testing.T) {
 		{"192.0.2.10,2001:db8::10", "", nil, "2001:db8::10 is not a floating address"},
 		{"192.0.2.300", "", nil, "want one node"},
 		{"", "", nil, "want one node"},
-		{"edge,legacy", "", nil, "want one node"},
+		{"edge,other", "", nil, "want one node"},
 		{"removed", "", nil, "no node has"},
 		{"removed", "", web, "<nil>"},
 		{"removed", "host", web, "network host"},
 		{"edge", "", onHost, "task t2 is still on network host"},
-		{"legacy", "", nil, "newer meshd on node legacy"},
-		{"edge", "", web, "newer meshd on node legacy"},
+		{"edge", "", web, "<nil>"},
 	} {
 		spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: map[string]string{label.Egress: c.value}}}
 		spec.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: c.network}}

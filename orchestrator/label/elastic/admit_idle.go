@@ -27,9 +27,6 @@ func AdmitIdle(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
 	if why != "" {
 		return errdefs.ErrInvalidArgument.WithMessage(why)
 	}
-	if err := v.Require("label "+label.Idle, store.Need{Level: store.LevelMarks}); err != nil {
-		return err
-	}
 	if n := CannotWake(v); n != nil {
 		return errdefs.ErrInvalidArgument.WithMessage("label " + label.Idle + " cannot be used: " + cannotHold(n))
 	}
@@ -37,7 +34,7 @@ func AdmitIdle(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
 }
 
 func cannotHold(n *store.Node) string {
-	return "node " + n.Hostname() + " cannot hold connections while a service wakes; it needs a current meshd with the eBPF data path"
+	return "node " + n.Hostname() + " cannot hold connections while a service wakes; it needs the eBPF data path"
 }
 
 // refusal returns what is wrong with a spec that has label.Idle, or "".

@@ -32,8 +32,7 @@ func TestAdmitIdle(t *testing.T) {
 			}
 		})
 	}
-	expect(sleeper(), nil, label.Idle)
-	storetest.Create(t, st, p, &store.Cluster{Level: store.LevelMarks})
+	storetest.Create(t, st, p, &store.Cluster{Level: store.Capability})
 	expect(sleeper(), nil, "<nil>")
 	for want, change := range map[string]func(*swarm.ServiceSpec){
 		"such as 15m":   func(s *swarm.ServiceSpec) { s.Labels[label.Idle] = "15" },

@@ -40,10 +40,6 @@ func Asks(labels map[string]string) bool {
 	return Subject{Labels: labels}.hasRules() || modeIn(labels, label.Policy) != Allow
 }
 
-func requireLevel(v *store.View) error {
-	return v.Require("network policy", store.Need{Level: store.LevelKinds})
-}
-
 // AdmitService returns an error if the policy of a spec is invalid or cannot be enforced. old is nil for a new service.
 func AdmitService(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error {
 	s, before := Spec(spec), Subject{}
@@ -56,12 +52,7 @@ func AdmitService(v *store.View, spec *swarm.ServiceSpec, old *store.Service) er
 		return nil // what is stored must not prevent other changes
 	}
 	if Asks(s.Labels) {
-		if err := cmp.Or(CheckLabels(s.Labels), requireLevel(v)); err != nil {
-			return err
-		}
-	}
-	if strings.Contains(s.Labels[label.AllowFrom]+s.Labels[label.AllowTo], "device/") { // an earlier manager would refuse all clients
-		if err := v.Require("a rule for a device", store.Need{Level: store.LevelDevices}); err != nil {
+		if err := CheckLabels(s.Labels); err != nil {
 			return err
 		}
 	}
@@ -109,7 +100,7 @@ func checkNodes(v *store.View, match func(*store.Task) bool) error {
 		if i := slices.IndexFunc(tasks, affected); i >= 0 {
 			s, _ := Task(v, tasks[i])
 			return errdefs.ErrFailedPrecondition.WithMessage(fmt.Sprintf(
-				"node %s has %s %s, but cannot enforce network policy: upgrade its meshd or kernel, or move its containers to other nodes",
+				"node %s has %s %s, but cannot enforce network policy: upgrade its kernel, or move its containers to other nodes",
 				cmp.Or(n.Hostname(), n.ID), cmp.Or(s.Kind, "task"), cmp.Or(s.Name, tasks[i].ID)))
 		}
 	}
@@ -121,10 +112,10 @@ func admitDefault(v *store.View, mode Mode, member func(Subject) bool) error {
 	if mode == Allow {
 		return nil
 	}
-	return cmp.Or(requireLevel(v), checkNodes(v, func(t *store.Task) bool {
+	return checkNodes(v, func(t *store.Task) bool {
 		s, found := Task(v, t)
 		return mode == Deny && found && !s.has(label.Policy) && member(s)
-	}))
+	})
 }
 
 // AdmitNetwork returns an error if the default of a new or changed network is invalid or cannot be enforced.
@@ -187,7 +178,7 @@ func AdmitSwarm(v *store.View, want map[string]string) (map[string]string, error
 		case isDefault:
 			err = cmp.Or(err, admitDefault(v, modeIn(want, l), func(s Subject) bool { return s.Stack == stack }))
 		case l == label.Restricted:
-			err = cmp.Or(err, requireLevel(v), checkNodes(v, func(t *store.Task) bool { return len(t.NetworksAttachments) > 0 }))
+			err = cmp.Or(err, checkNodes(v, func(t *store.Task) bool { return len(t.NetworksAttachments) > 0 }))
 		}
 		if err != nil {
 			return nil, err

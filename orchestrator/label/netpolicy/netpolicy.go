@@ -1,7 +1,6 @@
 // Package netpolicy computes the network policy of services and containers from their labels and the defaults in the store. It is pure.
 //
 // The API refuses invalid labels, but a manager of another version may have stored some. What cannot be parsed allows nothing.
-// Below store.LevelKinds there is no policy.
 package netpolicy
 
 import (
@@ -111,7 +110,7 @@ func Task(v *store.View, t *store.Task) (Subject, bool) {
 // Closed reports whether the subject has a policy. It parses no rules.
 func (s Subject) Closed(v *store.View) bool {
 	mode, _ := s.Mode(v)
-	return v.Level() >= store.LevelKinds && (mode != Allow || s.hasRules())
+	return mode != Allow || s.hasRules()
 }
 
 func (s Subject) hasRules() bool { return s.has(label.AllowFrom) || s.has(label.AllowTo) }
@@ -121,7 +120,7 @@ func (s Subject) has(l string) bool {
 	return found
 }
 
-// Policy returns the effective policy. Beside the subject, it depends on the cluster's labels and level, on the labels of the subject's
+// Policy returns the effective policy. Beside the subject, it depends on the cluster's labels, on the labels of the subject's
 // networks, and on which services exist.
 func (s Subject) Policy(v *store.View) policy.Policy {
 	if !s.Closed(v) {
@@ -196,7 +195,7 @@ func protocolOf(p swarm.PortConfig) policy.Protocol {
 
 // Restricted returns the restricted ranges of the swarm. If the label is invalid, all addresses are restricted.
 func Restricted(v *store.View) []netip.Prefix {
-	if v.Level() < store.LevelKinds {
+	if v.Cluster() == nil {
 		return nil
 	}
 	ranges, err := policy.ParseRanges(v.Cluster().Spec.Labels[label.Restricted])

@@ -39,8 +39,8 @@ func service(name, settings string) *store.Service {
 }
 
 // cluster returns a store with the objects, and with a stack and a network named after each default.
-func cluster(t *testing.T, level store.Level, restricted string, objects ...store.Object) *store.Store {
-	c := &store.Cluster{Level: level}
+func cluster(t *testing.T, restricted string, objects ...store.Object) *store.Store {
+	c := &store.Cluster{Level: store.Capability}
 	c.Spec.Labels = map[string]string{label.Restricted: restricted}
 	for _, mode := range []string{"allow", "audit", "deny", "invalid"} {
 		n := &store.Network{}
@@ -67,8 +67,7 @@ func describe(p policy.Policy) string {
 }
 
 func TestPolicy(t *testing.T) {
-	st := cluster(t, store.LevelKinds, "", service("db", ""), service("shop_db", ""), service("mail", ""), service("shop_test_db", ""))
-	old := cluster(t, store.LevelFirst, "")
+	st := cluster(t, "", service("db", ""), service("shop_db", ""), service("mail", ""), service("shop_test_db", ""))
 	for _, c := range []struct{ name, settings, want string }{
 		{"a", "port=80", "open | open"},
 		{"a", "to=db port=80", "open | db"},
@@ -90,13 +89,11 @@ func TestPolicy(t *testing.T) {
 		{"invalid_a", "", "none | none"},
 		{"a", "net=invalid", "none | none"},
 	} {
-		for st, want := range map[*store.Store]string{st: c.want, old: "open | open"} {
-			st.View(func(v *store.View) {
-				if got := describe(Service(service(c.name, c.settings)).Policy(v)); got != want {
-					t.Errorf("%s with %s at level %d: got %s, want %s", c.name, c.settings, v.Level(), got, want)
-				}
-			})
-		}
+		st.View(func(v *store.View) {
+			if got := describe(Service(service(c.name, c.settings)).Policy(v)); got != c.want {
+				t.Errorf("%s with %s: got %s, want %s", c.name, c.settings, got, c.want)
+			}
+		})
 	}
 }
 
@@ -107,7 +104,7 @@ func TestTask(t *testing.T) {
 	replica.ServiceID = s.ID
 	hook.ServiceID, hook.Labels = s.ID, map[string]string{label.PreStart: "1"}
 	container.Spec.NetworkAttachmentSpec, container.Labels = &swarm.NetworkAttachmentSpec{}, service("deny_a", "to=a").Spec.Labels
-	cluster(t, store.LevelKinds, "", s).View(func(v *store.View) {
+	cluster(t, "", s).View(func(v *store.View) {
 		for task, want := range map[*store.Task]string{&replica: "old, outside:80 | open", &hook: "new | open", &container: "open | a"} {
 			if s, _ := Task(v, task); describe(s.Policy(v)) != want {
 				t.Errorf("got %s, want %s", describe(s.Policy(v)), want)
@@ -117,7 +114,7 @@ func TestTask(t *testing.T) {
 }
 
 func TestUpdateKeepsHostPortOfOldTasks(t *testing.T) {
-	st := cluster(t, store.LevelKinds, "")
+	st := cluster(t, "")
 	for _, c := range []struct {
 		before, after string
 		status        *swarm.UpdateStatus
@@ -149,7 +146,7 @@ func TestImageGrantsNothing(t *testing.T) {
 
 func TestRestricted(t *testing.T) {
 	for text, want := range map[string]string{"": "[]", "192.0.2.1": "[192.0.2.1/32]", "192.0.2.1, office": "[192.0.2.1/32 0.0.0.0/0 ::/0]"} {
-		cluster(t, store.LevelKinds, text).View(func(v *store.View) {
+		cluster(t, text).View(func(v *store.View) {
 			if got := fmt.Sprint(Restricted(v)); got != want {
 				t.Errorf("%q: got %s, want %s", text, got, want)
 			}
@@ -175,7 +172,7 @@ func TestProblem(t *testing.T) {
 		"to=tasks.db":     "DNS names match only outside addresses: name the service",
 		"from=http-proxy": "there is no route by host name",
 	} {
-		cluster(t, store.LevelKinds, "", service("shop_web", "net=allow "+setting), service("shop_db", "net=allow from=stack/shop:80-90 to=none"),
+		cluster(t, "", service("shop_web", "net=allow "+setting), service("shop_db", "net=allow from=stack/shop:80-90 to=none"),
 			service("far", ""), service("audited", "net=allow mode=audit"),
 		).View(func(v *store.View) {
 			r := NewReview(v)
@@ -191,7 +188,7 @@ func TestProblem(t *testing.T) {
 // An earlier version has accepted any label.
 func TestStoredLabelsAllowOtherChanges(t *testing.T) {
 	old := service("a", "from=web:http net=host")
-	cluster(t, store.LevelKinds, "office").View(func(v *store.View) {
+	cluster(t, "office").View(func(v *store.View) {
 		if err := AdmitService(v, &service("a", "from=web:http net=host port=80").Spec, old); err != nil {
 			t.Error(err)
 		}
@@ -205,7 +202,7 @@ func TestStoredLabelsAllowOtherChanges(t *testing.T) {
 }
 
 func TestRangeWithWrongPort(t *testing.T) {
-	cluster(t, store.LevelKinds, "").View(func(v *store.View) {
+	cluster(t, "").View(func(v *store.View) {
 		for settings, want := range map[string]int{
 			"from=192.0.2.0/24:30000 port=80":      1,
 			"from=192.0.2.0/24:53 port=53/udp":     1,

@@ -17,9 +17,6 @@ import (
 
 // Warnings returns what may surprise the user about the subject's own labels.
 func (s Subject) Warnings(v *store.View) (out []string) {
-	if Asks(s.Labels) && v.Level() < store.LevelKinds {
-		return []string{"the labels have no effect yet: " + requireLevel(v).Error()}
-	}
 	if err := CheckLabels(s.Labels); err != nil {
 		out = append(out, "an invalid entry allows nothing: "+err.Error())
 	}

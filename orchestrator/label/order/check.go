@@ -41,12 +41,8 @@ func Check(s *swarm.ServiceSpec) error {
 	return cmp.Or(afterErr, hooksErr)
 }
 
-// Warnings returns what a client should know about the order of a stored service. A level that is too low is an error only for hooks, because
-// such clusters have always accepted stack files with depends_on.
+// Warnings returns what a client should know about the order of a stored service.
 func Warnings(v *store.View, s *store.Service) (out []string) {
-	if err := v.Require("ordering a deploy", store.Need{Level: store.LevelKinds}); err != nil && requested(&s.Spec) {
-		return []string{"service " + s.Spec.Name + " starts at once: " + err.Error()}
-	}
 	for _, d := range Dependencies(s) {
 		if !d.Optional && d.Find(s, v.ServiceByName) == nil && !v.Deploying(s.Stack()) {
 			out = append(out, fmt.Sprintf("label %s: there is no service %s; new versions of %s wait until there is", label.After, d.Name, s.Spec.Name))

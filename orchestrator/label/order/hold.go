@@ -37,12 +37,6 @@ func Waits(s *store.Service) bool {
 //
 // A version that was held has never run, so it does not become the previous spec. A rollback therefore needs no hooks.
 func Hold(v *store.View, old, next *store.Service, rollback bool, now time.Time) error {
-	if err := v.Require("label "+label.PreStart, store.Need{Level: store.LevelKinds}); err != nil {
-		if next.Spec.Labels[label.PreStart] != "" {
-			return err
-		}
-		return nil
-	}
 	old = cmp.Or(old, &store.Service{})
 	if old.Hold != nil {
 		next.PreviousSpec = old.PreviousSpec

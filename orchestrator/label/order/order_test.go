@@ -6,14 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
 
 func TestInvalidLabels(t *testing.T) {
@@ -66,21 +64,6 @@ func TestSpecOfHook(t *testing.T) {
 	if after, _ := json.Marshal(version); !slices.Equal(before, after) {
 		t.Errorf("the stored version changed to %s", after)
 	}
-}
-
-func TestFirstLevel(t *testing.T) {
-	state, _ := storetest.New()
-	s := &store.Service{SpecVersion: 1}
-	s.Spec.Labels = map[string]string{label.After: "db"}
-	state.View(func(v *store.View) {
-		if err := Hold(v, nil, s, false, time.Now()); err != nil || s.Hold != nil || !strings.Contains(fmt.Sprint(Warnings(v, s)), "starts at once") {
-			t.Errorf("error %v, hold %v, warnings %q; want only a warning", err, s.Hold, Warnings(v, s))
-		}
-		s.Spec.Labels[label.PreStart] = "migrate"
-		if err := Hold(v, nil, s, false, time.Now()); !strings.Contains(fmt.Sprint(err), "needs cluster level 2") {
-			t.Errorf("got %v, want the refusal of the hook", err)
-		}
-	})
 }
 
 // What the parsers accept can be written as meshctl does, and read again.

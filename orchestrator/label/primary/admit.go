@@ -13,7 +13,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -58,8 +57,8 @@ func parseURL(value string) (Check, error) {
 	return Check{}, errors.New("each task is asked, so a URL has a port and no host, as in http://:8008/primary")
 }
 
-// Admit returns an error if a service has the label, and it cannot work. old is nil for a new service.
-func Admit(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
+// Admit returns an error if a service has the label, and it cannot work.
+func Admit(v *store.View, s *swarm.ServiceSpec) error {
 	value, used := s.Labels[label.Primary]
 	if !used {
 		return nil
@@ -71,15 +70,7 @@ func Admit(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
 	if why != "" {
 		return errdefs.ErrInvalidArgument.WithMessage("label " + label.Primary + ": " + why)
 	}
-	if Used(old) {
-		return nil
-	}
-	return Supported(v)
-}
-
-// Supported returns an error that names the nodes which would ignore the label.
-func Supported(v *store.View) error {
-	return v.Require("label "+label.Primary, store.Need{Nodes: feature.Primaries})
+	return nil
 }
 
 func obstacle(v *store.View, s *swarm.ServiceSpec) string {

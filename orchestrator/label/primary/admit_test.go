@@ -38,8 +38,7 @@ func FuzzParse(f *testing.F) {
 }
 
 func TestAdmit(t *testing.T) {
-	state, p := storetest.New()
-	storetest.Create(t, state, p, &store.Node{Node: swarm.Node{ID: "old"}})
+	state, _ := storetest.New()
 	for want, change := range map[string]func(*swarm.ServiceSpec){
 		"has no clients": func(s *swarm.ServiceSpec) { s.Mode.GlobalJob = &swarm.GlobalJob{} },
 		label.Protocol:   func(s *swarm.ServiceSpec) { s.Labels[label.Protocol] = "80/http" },
@@ -49,12 +48,12 @@ func TestAdmit(t *testing.T) {
 		"another network": func(s *swarm.ServiceSpec) {
 			s.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: "host"}}
 		},
-		"upgrade old": func(*swarm.ServiceSpec) {},
+		"<nil>": func(*swarm.ServiceSpec) {},
 	} {
 		s := swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: map[string]string{label.Primary: "./check"}}}
 		change(&s)
 		state.View(func(v *store.View) {
-			if err := Admit(v, &s, nil); !strings.Contains(fmt.Sprint(err), want) {
+			if err := Admit(v, &s); !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("got %v, want %q", err, want)
 			}
 		})

@@ -11,10 +11,10 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
-// WithinDefault at the end of a list limits the other selectors to the node's default addresses. Earlier versions take it for an unknown interface.
+// WithinDefault at the end of a list limits the other selectors to the node's default addresses.
 const WithinDefault = "within-default"
 
-// Devices in the list of a route selects the tunnel of devices. Earlier versions take it for an unknown interface, too.
+// Devices in the list of a route selects the tunnel of devices.
 const Devices = "devices"
 
 // ToDevices reports whether a list has Devices.

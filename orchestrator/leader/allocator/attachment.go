@@ -46,9 +46,6 @@ func (al *allocations) allocateAttachment(v clusterState, t *store.Task, now tim
 	if err != nil {
 		return nil, err
 	}
-	if used.nodeLocal { // the request came through a manager of an earlier version
-		return nil, fmt.Errorf("containers can only be attached to node-local networks when all managers have this version of meshd")
-	}
 	steps := len(al.undo)
 	out := *t
 	out.NetworksAttachments = nil

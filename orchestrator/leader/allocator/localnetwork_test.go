@@ -49,17 +49,3 @@ func TestNodeLocalNetworksGetNoAddresses(t *testing.T) {
 		})
 	})
 }
-
-// Managers of an earlier version store such attachments. Without an error they would wait
-// for addresses forever.
-func TestAttachmentToNodeLocalNetworkIsRejected(t *testing.T) {
-	runCluster(t, func(cl *testCluster) {
-		cl.create(nodeLocalNetwork("br"))
-		cl.attach("c1", nil, "id-br")
-		cl.view(func(v *store.View) {
-			if err := v.Task("c1").Status.Err; !strings.Contains(err, "all managers") {
-				t.Errorf("the attachment has error %q", err)
-			}
-		})
-	})
-}

@@ -242,7 +242,7 @@ func TestChosenPortsAreNotGrantedToOthers(t *testing.T) {
 	runCluster(t, func(cl *testCluster) {
 		cl.do(func(tx *store.Tx) {
 			c := *tx.Cluster()
-			c.Level = store.LevelMarks
+			c.Level = store.Capability
 			tx.Update(&c)
 		})
 		cl.create(&store.Stack{Name: "bank", Ports: []string{"30000/tcp", "127.0.0.1:30001/tcp", "30003-32767/tcp", "30002/udp", "auto"}})
@@ -516,7 +516,7 @@ func TestDefaultSubnetsAvoidNodesAndRoutes(t *testing.T) {
 		n.ID, n.Description.Engine.Labels = "node", map[string]string{label.Networks: c.reported}
 		n.DataAddr, _ = netip.ParseAddr(c.node)
 		s, prop := storetest.New()
-		cluster.Level = store.LevelKinds
+		cluster.Level = store.Capability
 		storetest.Create(t, s, prop, cluster, n)
 		for _, p := range prefixes(c.floating) {
 			a := &store.Address{}

@@ -54,11 +54,11 @@ func countsConnections(v *store.View, s *swarm.ServiceSpec) bool {
 }
 
 func requireMetric(v *store.View, metric elastic.Metric) error {
-	if err := v.Require("label "+label.Scale, store.Need{Level: store.LevelMarks, Nodes: feature.Demand}); err != nil || metric != elastic.Connections {
-		return err
+	if metric != elastic.Connections {
+		return nil
 	}
 	for _, n := range v.Nodes() {
-		if !n.Supports(feature.Waking) {
+		if !n.Supports(feature.EBPF) {
 			return invalid("label %s: node %s cannot count connections without eBPF: scale by requests or cpu", label.ScaleTarget, n.Hostname())
 		}
 	}

@@ -105,7 +105,7 @@ func (l *loop) decideAll(ctx context.Context, now time.Time) (err error) {
 		load := map[elastic.Metric]float64{elastic.Requests: use.Requests, elastic.Connections: use.Connections, elastic.CPU: use.CPU}[t.rule.Metric]
 		err = errors.Join(err, store.TransactOnce(ctx, l.Store, l.Proposer, func(tx *store.Tx) error {
 			s := tx.Service(id)
-			if s == nil || tx.Level() < store.LevelMarks {
+			if s == nil {
 				return nil
 			}
 			if rule, scales := follows(s.Active()); scales && rule == t.rule && Admit(tx.View, s.Active(), s) == nil {

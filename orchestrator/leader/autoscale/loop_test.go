@@ -61,7 +61,7 @@ func runCluster(t *testing.T, nodes int, replicas uint64, f func(*cluster)) {
 			return nil
 		}}
 		storetest.Do(t, s, p, func(tx *store.Tx) {
-			tx.Create(&store.Cluster{Level: store.LevelMarks})
+			tx.Create(&store.Cluster{Level: store.Capability})
 			tx.Create(&store.Service{Service: swarm.Service{ID: "web", Spec: webSpec("1..12", replicas)}})
 			tx.Create(&store.Task{Task: swarm.Task{ID: "a", ServiceID: "web", DesiredState: "running", Status: swarm.TaskStatus{State: "running"}}})
 			for i := range nodes {

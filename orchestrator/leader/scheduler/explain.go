@@ -73,18 +73,14 @@ func (req *requirements) reasons(n *node) []string {
 			out = append(out, "constraint "+c.String()+" does not hold")
 		}
 	}
-	if !n.Supports(req.rules.Needs) {
-		out = append(out, "its meshd is too old for GPUs, CDI devices and namespaces of the host")
-	} else if !req.rules.Permitted(n.Node) {
+	if !req.rules.Permitted(n.Node) {
 		out = append(out, fmt.Sprintf("does not allow %s and %s, because its meshd runs without --allow-privileged", label.Privileged, label.Devices))
 	}
 	if p := n.Description.Platform; !placement.OnPlatform(req.rules.Platforms, n.Node) {
 		out = append(out, fmt.Sprintf("the image does not support the platform %s/%s", p.OS, p.Architecture))
 	}
-	for _, want := range req.needs {
-		if !n.Supports(want.feature) {
-			out = append(out, want.verdict())
-		}
+	if !enforcesPolicy(n, req) {
+		out = append(out, "its kernel cannot enforce the network policy of the task or its networks")
 	}
 	for _, p := range req.plugins {
 		if p.MissingOn(n.Node) {

@@ -29,8 +29,9 @@ type requirements struct {
 	granted func(network.IPProtocol, uint32) bool
 	// services maps service IDs to their published ports and names.
 	services map[string]publishedPorts
-	needs    []need
 	plugins  []placement.Plugin
+	// underPolicy is set if the node must enforce network policy.
+	underPolicy bool
 	// barred holds why the volumes of a task keep it from nodes, by their IDs.
 	barred map[string]string
 	// resumes lets a task continue the work of another, whatever the node's availability, labels and free space.
@@ -76,7 +77,7 @@ var filters = []filter{
 	}, explainConstraints},
 	{func(n *node, req *requirements) bool { return req.rules.Permitted(n.Node) }, reasonOn("privileges and devices not allowed on ")},
 	{func(n *node, req *requirements) bool { return placement.OnPlatform(req.rules.Platforms, n.Node) }, reasonOn(OtherPlatform)},
-	{hasFeatures, explainFeatures},
+	{enforcesPolicy, reasonOn("network policy not supported by the kernel on ")},
 	{hasPlugins, explainPlugins},
 	{func(n *node, req *requirements) bool { return req.resumes || placement.FullDisk(n.Node) == "" }, reasonOn(DiskFull)},
 	{func(n *node, req *requirements) bool { return req.barred[n.ID] == "" }, explainBarred},

@@ -9,13 +9,12 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 func withPlugin(kind, name string) func(*store.Node) {
 	return func(n *store.Node) {
-		n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.AllPlugins), {Type: kind, Name: name}}
+		n.Description.Engine.Plugins = []swarm.PluginDescription{placement.AllPlugins, {Type: kind, Name: name}}
 	}
 }
 
@@ -39,7 +38,7 @@ func TestVolumePlugins(t *testing.T) {
 		{"host:5000/sshfs", withPlugin("Volume", "host:5000/sshfs:latest"), true},
 		{"NetApp", withPlugin("Legacy", "NetApp"), true},
 		{"local", withPlugin("Log", "syslog"), true},
-		{"sshfs", func(*store.Node) {}, true}, // an earlier version
+		{"sshfs", func(*store.Node) {}, true}, // the engine refuses to list its plugins
 		{"sshfs", withPlugin("Volume", "sshfs:2"), false},
 		{"sshfs", withPlugin("Log", "sshfs:latest"), false},
 		{"sshfs:latest", withPlugin("Legacy", "sshfs"), false},

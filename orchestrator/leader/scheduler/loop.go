@@ -9,7 +9,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/control"
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -34,9 +33,6 @@ type Loop struct {
 	// services holds the published ports of all services.
 	services map[string]publishedPorts
 	grants   []*store.Stack
-	// networkNeeds holds what networks need of nodes, and labels the labels of services that need something. Both are by ID.
-	networkNeeds map[string]need
-	labels       map[string][]*label.Label
 	// underPolicy holds the versions that need a node which enforces network policy, as of their last batch.
 	underPolicy map[version]bool
 	// defaultLog is the log driver of tasks that name none, or nil.
@@ -90,12 +86,9 @@ func (l *Loop) Reset(v *store.View) {
 	l.services, l.grants = make(map[string]publishedPorts, len(services)), v.Stacks()
 	l.pending, l.unschedulable, l.queue = map[string]*store.Task{}, map[string]*store.Task{}, nil
 	l.rebalanceAt, l.batchSize = map[string]time.Time{}, control.MaxBatch
-	l.networkNeeds, l.labels, l.underPolicy = map[string]need{}, map[string][]*label.Label{}, map[version]bool{}
+	l.underPolicy = map[version]bool{}
 	if c := v.Cluster(); c != nil {
 		l.defaultLog = c.Spec.TaskDefaults.LogDriver
-	}
-	for _, n := range v.Networks() {
-		l.observeNetwork(n)
 	}
 	for _, n := range v.Nodes() {
 		l.nodes[n.ID] = newNode(n)
@@ -140,9 +133,6 @@ func (l *Loop) Observe(e store.Event) {
 		}
 	case *store.Network:
 		l.retryUnderPolicy()
-		if l.observeNetwork(o); gone {
-			delete(l.networkNeeds, o.ID)
-		}
 	case *store.Spec:
 		v := version{o.ServiceID, o.Number}
 		if l.specs[v] = o; gone {
@@ -155,7 +145,6 @@ func (l *Loop) Observe(e store.Event) {
 		l.retryUnderPolicy()
 		if l.observeService(o); gone {
 			delete(l.services, o.ID)
-			delete(l.labels, o.ID)
 			delete(l.rebalanceAt, o.ID)
 		}
 	case *store.Task:
@@ -191,7 +180,6 @@ func (l *Loop) observeNode(o *store.Node, gone bool) {
 
 func (l *Loop) observeService(s *store.Service) {
 	l.services[s.ID] = publishedPortsOf(s)
-	l.observeLabels(s)
 	l.observeRebalance(s)
 	l.retryUnschedulable = l.retryUnschedulable || volumes.HasAny(&s.Spec.TaskTemplate) // its label or its replicas decide where they belong
 }

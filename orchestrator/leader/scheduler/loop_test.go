@@ -266,7 +266,7 @@ func TestDynamicHostPorts(t *testing.T) {
 	})
 	runCluster(t, func(cl *testCluster) { // nor one that is granted to another stack
 		cl.nodes(1, 1, nil)
-		cl.do(func(tx *store.Tx) { tx.Create(&store.Cluster{Level: store.LevelMarks}) })
+		cl.do(func(tx *store.Tx) { tx.Create(&store.Cluster{Level: store.Capability}) })
 		cl.do(func(tx *store.Tx) {
 			tx.Create(&store.Stack{Name: "bank", Ports: []string{"127.0.0.1:32760-32767/tcp"}})
 		})

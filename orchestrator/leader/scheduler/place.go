@@ -51,7 +51,7 @@ func (l *Loop) requirements(v version) *requirements {
 		return &requirements{version: v, rulesKey: fmt.Sprint(placement.Rules{})}
 	}
 	req := requirementsOf(v, &s.Template, l.hostPortsOf(v))
-	req.services, req.needs = l.services, l.needsOf(v, &s.Template)
+	req.services, req.underPolicy = l.services, l.underPolicy[v]
 	req.plugins = placement.PluginsOf(&s.Template, l.defaultLog)
 	if len(req.ports) > 0 {
 		req.ingressPorts, req.granted = ingressPorts(l.services), store.GrantedToOthers(l.grants, l.services[v.service].stack)

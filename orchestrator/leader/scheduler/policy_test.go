@@ -11,7 +11,7 @@ import (
 )
 
 func TestTasksUnderPolicyNeedAFilter(t *testing.T) {
-	const reason = "no suitable node (network policy not supported by the meshd version or the kernel on 2 nodes)"
+	const reason = "no suitable node (network policy not supported by the kernel on 2 nodes)"
 	runCluster(t, func(cl *testCluster) {
 		run := func(name, network string, labels map[string]string) {
 			cl.service(name, func(s *swarm.ServiceSpec) {
@@ -22,7 +22,7 @@ func TestTasksUnderPolicyNeedAFilter(t *testing.T) {
 			cl.do(func(tx *store.Tx) { tx.Create(task) })
 		}
 		cl.do(func(tx *store.Tx) {
-			tx.Create(&store.Cluster{Level: store.LevelKinds})
+			tx.Create(&store.Cluster{Level: store.Capability})
 			tx.Create(&store.Network{Network: swarm.Network{ID: "back"}})
 		})
 		cl.nodes(1, 2, nil)

@@ -22,7 +22,7 @@ func TestAdviceForVolumeOfRejoinedNode(t *testing.T) {
 			s.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data", Target: "/data"}}}
 		})
 		cl.do(func(tx *store.Tx) {
-			c := &store.Cluster{Level: store.LevelMarks}
+			c := &store.Cluster{Level: store.Capability}
 			c.ID = store.ClusterID
 			tx.Save(c)
 		})

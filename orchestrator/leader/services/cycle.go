@@ -40,8 +40,6 @@ type snapshot struct {
 	// maxTasks limits the tasks of the service, whatever its spec asks for. Zero means no
 	// limit.
 	maxTasks int
-	// standbys is set if all managers know standby tasks, and successors that wait for a running task. An earlier version would start them.
-	standbys bool
 	// held is set if service is the version that serves during a hold. Its own update may have been paused.
 	held bool
 	// renewed is Loop.renewed.
@@ -108,8 +106,8 @@ func (c *cycle) targetState() swarm.TaskState {
 	return swarm.TaskStateRunning
 }
 
-// runsOnce reports whether label.Once applies. It does not while managers of an earlier version may lead.
-func (c *cycle) runsOnce() bool { return c.standbys && order.Once(&c.service.Spec) }
+// runsOnce reports whether label.Once applies.
+func (c *cycle) runsOnce() bool { return order.Once(&c.service.Spec) }
 
 // stableIP reports whether a new task takes the addresses of its predecessor.
 func (c *cycle) stableIP() bool {
@@ -125,9 +123,6 @@ func (c *cycle) startsFirst() bool {
 	}
 	return updateConfig(c.service, state).Order == swarm.UpdateOrderStartFirst
 }
-
-// handsOver reports whether running tasks are replaced by a handover. A leader of an earlier version would start a successor at once.
-func (c *cycle) handsOver() bool { return c.standbys || c.startsFirst() }
 
 // servedEverywhere reports whether clients on every node reach a running task. After
 // servingTimeout it returns true anyway.

@@ -42,7 +42,7 @@ func (e *evictor) mustReplace(t *store.Task) bool {
 // emptier one.
 func (e *evictor) moves(t *store.Task) bool {
 	mustLeave := placement.Draining(e.nodes[t.NodeID]) || e.rebalanced(t)
-	return mustLeave && e.service.Spec.Mode.Replicated != nil && !e.runsOnce() && e.restarts.mayRestart(t) && e.handsOver() && !e.data.stays(t)
+	return mustLeave && e.service.Spec.Mode.Replicated != nil && !e.runsOnce() && e.restarts.mayRestart(t) && !e.data.stays(t)
 }
 
 // rebalanced reports whether a task has to move only because the scheduler found an emptier

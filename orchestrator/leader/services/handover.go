@@ -5,7 +5,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
@@ -127,10 +126,9 @@ func (h *handovers) overlaps(s *slot, t *store.Task) bool {
 	return h.startsFirst() || s.moving && h.interchangeable() && !crashed
 }
 
-// prepared reports whether the node of a successor has done all that it can before the incumbent stops. Earlier versions of meshd
-// cannot prepare every task at that time.
+// prepared reports whether the node of a successor has done all that it can before the incumbent stops. A removed node does no more.
 func (h *handovers) prepared(t *store.Task) bool {
-	return !tasklife.Before(t.Status.State, swarm.TaskStateReady) || !h.nodes[t.NodeID].Supports(feature.EarlyPrepare)
+	return !tasklife.Before(t.Status.State, swarm.TaskStateReady) || h.nodes[t.NodeID] == nil
 }
 
 // needsStopFirst reports whether the node of a task does not start it, because its predecessor writes to the same data.

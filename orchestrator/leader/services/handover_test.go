@@ -217,19 +217,6 @@ func TestUpdatesKeepTheSpread(t *testing.T) {
 	}
 }
 
-func TestNoHandoverBesideEarlierManagers(t *testing.T) {
-	runCluster(t, func(cl *testCluster) {
-		cl.do(func(tx *store.Tx) { tx.Remove(tx.Cluster()) })
-		cl.nodes(2)
-		cl.createService(replicas(2), nil)
-		cl.advance(time.Second)
-		cl.update(forceUpdate)
-		cl.expect(2, "wanted", tasklife.Wanted)
-		cl.keepsRunning(1, 2, 10*time.Second)
-		cl.expect(2, "at version 2", atVersion(2))
-	})
-}
-
 func TestSuccessorWaitsForATaskThatStopsMeanwhile(t *testing.T) {
 	runCluster(t, func(cl *testCluster) {
 		cl.nodes(2)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -19,7 +18,7 @@ func (u *updater) reloaded(s *slot) *store.Task {
 	if signal == "" || t == nil || s.moving || len(s.wanted) != 1 || tasklife.In(t, tasklife.Stranded|tasklife.GivenUp) || !u.sameBase(t.SpecVersion, to) {
 		return nil
 	}
-	if !u.nodes[t.NodeID].Supports(feature.Reload) || order.Once(&u.service.Spec) {
+	if u.nodes[t.NodeID] == nil || order.Once(&u.service.Spec) {
 		return nil
 	}
 	next := *t

@@ -38,7 +38,7 @@ func StartedUnasked(t *store.Task) bool {
 
 // reconcilerOf returns a reconciler for use outside the loop, or nil.
 func reconcilerOf(v *store.View, s *store.Service) *reconciler {
-	snap := snapshot{id: s.ID, service: s, tasks: v.TasksOfService(s.ID), specs: v.SpecsOf(s.ID), view: v, standbys: true, now: time.Now().UTC()}
+	snap := snapshot{id: s.ID, service: s, tasks: v.TasksOfService(s.ID), specs: v.SpecsOf(s.ID), view: v, now: time.Now().UTC()}
 	snap.nodes = map[string]*store.Node{}
 	for _, n := range v.Nodes() {
 		snap.nodes[n.ID] = n

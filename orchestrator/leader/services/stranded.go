@@ -40,7 +40,7 @@ func (e *evictor) mayContinue(t *store.Task) bool {
 	if n == nil || n.Stopping || n.Spec.Availability == swarm.NodeAvailabilityDrain {
 		return false
 	}
-	if !e.standbys && e.stableIP() || e.data.heldBy(t) != "" {
+	if e.data.heldBy(t) != "" {
 		return false
 	}
 	return tasklife.Started(t) && !tasklife.Ended(t) && !tasklife.In(t, tasklife.Rebalancing) &&

@@ -9,7 +9,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -87,11 +86,6 @@ func TestPrimaryWithoutDaemon(t *testing.T) {
 			cl.advance(time.Minute)
 		}
 		cl.nodes(2)
-		for _, id := range []string{"n1", "n2"} {
-			cl.node(id, func(n *store.Node) {
-				n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.Primaries)}
-			})
-		}
 		cl.createService(replicas(1), func(s *swarm.ServiceSpec) { s.Labels = map[string]string{label.Primary: check} })
 		cl.advance(time.Second)
 		old := cl.tasks(running)[0]

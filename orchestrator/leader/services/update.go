@@ -127,7 +127,7 @@ func (u *updater) surveySlots(slots []*slot, status *swarm.UpdateStatus, d *deci
 		}
 		i, outdated := slices.IndexFunc(s.wanted, u.isCurrent), u.outdated(s)
 		switch {
-		case i >= 0 && unschedulable(s.wanted[i]) && len(s.wanted) == 1 && u.handsOver() && !s.withData:
+		case i >= 0 && unschedulable(s.wanted[i]) && len(s.wanted) == 1 && !s.withData:
 			r.unplaced = append(r.unplaced, s)
 			continue
 		case i >= 0:
@@ -246,7 +246,7 @@ func (u *updater) updateSlot(s *slot) step {
 	if t := u.reloaded(s); t != nil {
 		return step{update: []*store.Task{t}}
 	}
-	if s.incumbent == nil || !u.handsOver() {
+	if s.incumbent == nil {
 		st := u.stopOldTasks(s, nil)
 		st.create = u.launcher.nextTask(s)
 		return st

@@ -32,7 +32,7 @@ const (
 // data answers what the volumes of a service mean for its tasks in a cycle.
 type data struct {
 	*cycle
-	// used is set if a version of the service has volumes, and the cluster can have operations on them.
+	// used is set if a version of the service has volumes.
 	used bool
 	// staying is set once a task was found that waits for its volumes to move.
 	staying bool
@@ -41,7 +41,7 @@ type data struct {
 }
 
 func newData(c *cycle) data {
-	if !c.standbys || !slices.ContainsFunc(c.specs, func(s *store.Spec) bool { return volumes.HasAny(&s.Template) }) {
+	if !slices.ContainsFunc(c.specs, func(s *store.Spec) bool { return volumes.HasAny(&s.Template) }) {
 		return data{cycle: c}
 	}
 	return data{cycle: c, used: true, locator: volumes.NewLocator(c.view)}

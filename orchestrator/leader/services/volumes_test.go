@@ -176,10 +176,10 @@ func TestWhatMovesNothing(t *testing.T) {
 		node    func(*store.Node)
 		running int
 	}{
-		"reboot":   {forceUpdate, func(n *store.Node) { n.Stopping = true }, 0},
-		"opt-out":  {withLabel(label.VolumeMove, "false"), drain, 0},
-		"anywhere": {withLabel(label.Volume, volumes.Anywhere), drain, 1},
-		"old node": {forceUpdate, func(n *store.Node) { drain(n); n.Description.Engine.Plugins = nil }, 0},
+		"reboot":                 {forceUpdate, func(n *store.Node) { n.Stopping = true }, 0},
+		"opt-out":                {withLabel(label.VolumeMove, "false"), drain, 0},
+		"anywhere":               {withLabel(label.Volume, volumes.Anywhere), drain, 1},
+		"no access to the files": {forceUpdate, func(n *store.Node) { drain(n); n.Description.Engine.Plugins = nil }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runDataCluster(t, func(cl *dataCluster) {

@@ -69,7 +69,7 @@ func run(t *testing.T, test func(*cluster)) {
 				n := &store.Node{}
 				n.ID, n.Status.State, n.Spec.Availability = id, swarm.NodeStateReady, swarm.NodeAvailabilityActive
 				n.Description = store.WithVersion(n.Description, "test")
-				n.Description.Resources.NanoCPUs, n.Description.Engine.Plugins = 1e9, []swarm.PluginDescription{store.Plugin(feature.Waking)}
+				n.Description.Resources.NanoCPUs, n.Description.Engine.Plugins = 1e9, []swarm.PluginDescription{store.Plugin(feature.EBPF)}
 				tx.Create(n)
 			}
 		})

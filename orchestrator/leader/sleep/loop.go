@@ -1,7 +1,6 @@
 package sleep
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -154,8 +153,8 @@ func (l *loop) needed(v *store.View) map[string]string {
 func (l *loop) dueAt(v *store.View, s *store.Service) (time.Time, reasons.Awake) {
 	idle := elastic.Sleeps(s).After
 	at, why := services.RestsAt(v, s, idle)
-	if unfit := elastic.Sleepless(v, &s.Spec); unfit != "" || v.Level() < store.LevelMarks {
-		return time.Time{}, reasons.Awake{Hindrance: reasons.Unfit, Detail: cmp.Or(unfit, "the level of the cluster is too low")}
+	if unfit := elastic.Sleepless(v, &s.Spec); unfit != "" {
+		return time.Time{}, reasons.Awake{Hindrance: reasons.Unfit, Detail: unfit}
 	}
 	if at.IsZero() {
 		return at, why

@@ -18,8 +18,7 @@ import (
 
 const pathWhy = demand.WakePath + "/why"
 
-// WhyAwake returns why services have not fallen asleep, by ID. It returns nothing if the leader does not respond, or is of an earlier
-// version. It asks no node.
+// WhyAwake returns why services have not fallen asleep, by ID. It returns nothing if the leader does not respond. It asks no node.
 func (s *Server) WhyAwake(ctx context.Context, ids []string) map[string]reasons.Awake {
 	if l := s.term.Load(); l != nil {
 		return l.why(ids)

@@ -72,8 +72,8 @@ const (
 	Conflict Node = "conflict" // it has claimed the name or the address of another
 )
 
-// Stored is a reason as an object keeps it. A manager of an earlier version changes the message and leaves the reason, so a checksum ties
-// the two together.
+// Stored is a reason as an object keeps it. A restore, or a manager before release 0.5, may have changed the message and left the reason,
+// so a checksum ties the two together.
 type Stored[T any] struct {
 	Reason T `json:",omitzero"`
 	Sum    uint32

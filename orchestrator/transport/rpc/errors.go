@@ -21,7 +21,7 @@ var (
 	ErrClone = errors.New("another machine is this node")
 )
 
-// errRemoved is certs.ErrBlocked with the error class that older callers know.
+// errRemoved is certs.ErrBlocked with an error class.
 var errRemoved = errors.Join(errdefs.ErrPermissionDenied, certs.ErrBlocked)
 
 // Removed returns the error for a node that was removed from the swarm. It is certs.ErrBlocked on

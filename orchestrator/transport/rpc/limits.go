@@ -53,9 +53,6 @@ const (
 	// MaxMessage is the maximum size of a message in a manager's stream. The largest ones contain
 	// all networks or all tasks of a large cluster for one node.
 	MaxMessage = 256 << 20
-	// MinMaxMessage is the limit for callers that do not state their own, which are those of
-	// earlier versions.
-	MinMaxMessage = 64 << 20
 	// sendPart is the size of the parts in which a message is sent.
 	sendPart = 1 << 20
 	// maxErrorText is the maximum length of an error's text in characters. maxErrorBody is the

@@ -70,19 +70,17 @@ func Fail(w http.ResponseWriter, err error) {
 type Encoded []byte
 
 // Encode encodes a message.
-func Encode(v any) (Encoded, error) { return encode(v, MinMaxMessage) }
-
-func encode(v any, limit int) (Encoded, error) {
+func Encode(v any) (Encoded, error) {
 	data, err := json.Marshal(v)
 	if err != nil {
 		return nil, err
 	}
-	return append(data, '\n'), checkSize(len(data), limit)
+	return append(data, '\n'), checkSize(len(data))
 }
 
-func checkSize(size, limit int) error {
-	if size > limit {
-		return Errorf(errdefs.ErrResourceExhausted, "a message of %d bytes is too large for the stream, which takes %d", size, limit)
+func checkSize(size int) error {
+	if size > MaxMessage {
+		return Errorf(errdefs.ErrResourceExhausted, "a message of %d bytes is too large for the stream, which takes %d", size, MaxMessage)
 	}
 	return nil
 }
@@ -92,9 +90,6 @@ type Sender struct {
 	// Timeout is how long the receiver may accept no data. The default is ten seconds. It must
 	// not be changed after the first message.
 	Timeout time.Duration
-	// Limit is the maximum size of a message in bytes that the receiver accepts. The default is
-	// MinMaxMessage. It must not be changed after the first message.
-	Limit int
 
 	mu  sync.Mutex // held while a message is written
 	w   http.ResponseWriter
@@ -114,13 +109,13 @@ var errEnded = errors.New("the stream has ended")
 // NewSender starts a stream as the answer to a request.
 func NewSender(w http.ResponseWriter) *Sender {
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	return &Sender{w: w, ctl: http.NewResponseController(w), Timeout: sendTimeout, Limit: MinMaxMessage}
+	return &Sender{w: w, ctl: http.NewResponseController(w), Timeout: sendTimeout}
 }
 
 // Send writes and flushes one message. It fails if the receiver has disconnected or has accepted
 // no data for too long. The stream has then ended.
 func (s *Sender) Send(v any) error {
-	line, err := encode(v, s.Limit)
+	line, err := Encode(v)
 	if err != nil {
 		return err
 	}
@@ -134,7 +129,7 @@ func (s *Sender) SendEncoded(line Encoded) error {
 
 // SendParts is like Send for an encoded message in parts. It ends with a newline.
 func (s *Sender) SendParts(p Parts) error {
-	if err := checkSize(p.size-len("\n"), s.Limit); err != nil {
+	if err := checkSize(p.size - len("\n")); err != nil {
 		return err
 	}
 	s.mu.Lock()

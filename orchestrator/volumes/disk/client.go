@@ -20,7 +20,7 @@ import (
 //	Conflict            a container runs with a volume, or has changed it
 //	ResourceExhausted   the disk has no room
 //	NotFound            a volume does not exist
-//	NotImplemented      this kind of volume, or this version of meshd, cannot do it
+//	NotImplemented      meshd cannot do it with this kind of volume
 //	FailedPrecondition  the operation cannot succeed any more
 type Client struct {
 	// Nodes reaches the nodes through their tunnels.

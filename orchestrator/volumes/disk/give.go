@@ -83,9 +83,6 @@ func (c Client) post(ctx context.Context, node, path string, body []byte) (io.Re
 		return resp.Body, nil
 	}
 	resp.Body.Close()
-	if resp.StatusCode == http.StatusNotFound {
-		return nil, rpc.Errorf(errdefs.ErrNotImplemented, "meshd on node %s is too old to copy volumes; upgrade it", node)
-	}
 	return nil, tunnel.StatusError(resp)
 }
 

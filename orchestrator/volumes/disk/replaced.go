@@ -15,8 +15,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
-// Below store.LevelMarks, managers record no marks, and forget a volume that is gone. The node then at least notices a disk that was replaced
-// or is not mounted: a file among the engine's volumes has a random ID, and the journal says with which ID each volume was last seen.
+// A volume has no mark if it was recorded before level 3, or if its mark could not be written. Its task may arrive before the managers
+// know that it is gone. The node then at least notices a disk that was replaced or is not mounted: a file among the engine's volumes has a
+// random ID, and the journal says with which ID each volume was last seen.
 
 // diskID returns the ID of the engine's directory for volumes, and gives it one if necessary. It is "" if meshd cannot use that directory.
 func (n *Node) diskID(ctx context.Context) (string, error) {

@@ -50,7 +50,7 @@ func TestFind(t *testing.T) {
 		db.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(1))}
 		db.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data"}}}
 		s, p := storetest.New()
-		storetest.Create(t, s, p, &store.Cluster{Level: store.LevelKinds, BackupTarget: &store.BackupTarget{}})
+		storetest.Create(t, s, p, &store.Cluster{Level: store.Capability, BackupTarget: &store.BackupTarget{}})
 		storetest.Create(t, s, p, r, o, db, &store.Node{Node: swarm.Node{ID: "n"}}, &store.Volume{Name: "data", NodeID: "n", Services: []string{"db"}})
 		var got Kind
 		s.View(func(v *store.View) {

@@ -43,7 +43,7 @@ func simulate(t *testing.T, test func(c *cluster)) {
 		c := &cluster{T: t, disks: newDisks()}
 		c.actions = Actions{store.MoveVolumes: Move(), store.ImportVolumes: {Copy: c.upload}}
 		c.store, c.prop = storetest.New()
-		c.do(func(tx *store.Tx) { tx.Create(&store.Cluster{Level: store.LevelKinds, PinsVolumes: true}) })
+		c.do(func(tx *store.Tx) { tx.Create(&store.Cluster{Level: store.Capability, PinsVolumes: true}) })
 		c.do(seed)
 		c.lead()
 		defer func() { c.stop() }()

@@ -22,7 +22,7 @@ func (c *cluster) fallAsleep(before string) {
 	c.do(func(tx *store.Tx) {
 		for _, old := range tx.Nodes() {
 			n := *old
-			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.VolumeOps), store.Plugin(feature.Waking)}
+			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.VolumeOps), store.Plugin(feature.EBPF)}
 			tx.Update(&n)
 		}
 		s := *tx.Service("db")

@@ -165,7 +165,7 @@ func describe(name string, cpus int64) swarm.NodeDescription {
 		Platform:  swarm.Platform{OS: "linux", Architecture: "x86_64"},
 		Resources: swarm.Resources{NanoCPUs: cpus * 1e9, MemoryBytes: cpus << 32},
 		Engine: swarm.EngineDescription{EngineVersion: "28.0.0", Plugins: []swarm.PluginDescription{
-			store.Plugin(feature.NetworkPolicy), store.Plugin(feature.Waking),
+			store.Plugin(feature.NetworkPolicy), store.Plugin(feature.EBPF),
 		}},
 	}, "0.1.0")
 }

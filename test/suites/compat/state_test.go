@@ -2,27 +2,20 @@ package compat
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
+	"time"
 
-	"github.com/moby/moby/api/types/swarm"
-
-	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/certs/certstest"
 	"github.com/meshd/meshd/meshd/backup"
-	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/consensus"
+	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/store/storetest"
-	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
+	"github.com/meshd/meshd/test/support/stored"
 )
 
 // fixtures were written by meshd 8b1f74e5, the last release of level 1, as the only manager of a lab. Never regenerate them.
@@ -36,13 +29,6 @@ const fixtures = "testdata/8b1f74e5/"
 
 // fixtureNode is the ID of that manager.
 const fixtureNode = "basixij296sqge7nu2uvpb3t1"
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
 
 // checkState compares a store with the fixtures.
 func checkState(t *testing.T, s *store.Store, level store.Level) {
@@ -75,87 +61,48 @@ func checkState(t *testing.T, s *store.Store, level store.Level) {
 	})
 }
 
-// openRaft runs a manager on the state in dir until stop is called.
-func openRaft(t *testing.T, dir, node string) (s *store.Store, raft *consensus.Node, stop func()) {
-	t.Helper()
-	keeper := certstest.Keeper(t, must(certs.NewCA()), t.TempDir(), node, certs.RoleManager)
-	s, log, client := store.New(), slog.New(slog.DiscardHandler), rpc.NewClient(keeper)
-	raft = must(consensus.Open(consensus.Config{
-		Dir: dir, NodeID: node, Addr: "127.0.0.1:2377", Store: s, Server: rpc.NewServer(rpc.Config{Keeper: keeper, Logger: log}),
-		Client: client, Fatal: func(err error) { t.Error(err) }, Logger: log,
-	}))
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	running.Go(func() { _ = raft.Run(ctx) })
-	running.Go(func() { _ = admission.NewLevels(s, raft, log).Run(ctx) })
-	stop = func() { cancel(); running.Wait(); client.Close() }
-	t.Cleanup(stop)
-	if err := raft.Barrier(ctx); err != nil {
-		t.Fatal(err)
-	}
-	return s, raft, stop
-}
+// recordedBy is a time soon after the fixtures in this file and in volumes_test.go were written.
+var recordedBy = time.Date(2027, 1, 2, 0, 0, 0, 0, time.UTC)
 
-func awaitMigration(t *testing.T, s *store.Store) {
-	t.Helper()
-	storetest.Until(t, s, "the state is migrated", func(v *store.View) bool {
-		tx := &store.Tx{View: v}
-		return v.Level() == store.Capability && tx.Migrate() == nil && tx.Len() == 0
+// testRaft calls verify for the raft state of a fixture, again at the newest level, and after each way of restarting.
+func testRaft(t *testing.T, fixture, id string, level store.Level, verify func(*testing.T, *store.Store, store.Level)) {
+	root := t.TempDir()
+	dir := node.Dir(filepath.Join(root, "meshd")).Raft()
+	check(os.CopyFS(dir, os.DirFS(fixture+"raft")))
+	var cluster *store.Cluster
+	withRaft(t, dir, id, nil, func(s *store.Store, _ store.Proposer) {
+		stored.Allowed{}.Check(t, stored.InBackup(t, must(os.ReadFile(fixture+"swarm.backup"))), objectsOf(t, s))
+		verify(t, s, level)
+		s.View(func(v *store.View) { cluster = v.Cluster() })
 	})
+	m := newManager(t, root, id, cluster)
+	m.engine.hostname = "node1"
+	m.start(rpctest.New())
+	m.afterEachRestart(func() { verify(t, m.manager.Store(), store.Capability) })
 }
 
-func TestRaftStateOfLevelOne(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "raft")
-	if err := os.CopyFS(dir, os.DirFS(fixtures+"raft")); err != nil {
-		t.Fatal(err)
-	}
-	s, raft, stop := openRaft(t, dir, fixtureNode)
-	checkState(t, s, store.LevelFirst)
-	storetest.Do(t, s, raft, func(tx *store.Tx) {
-		next := *tx.Node(fixtureNode)
-		next.Description = store.WithVersion(next.Description, "1.2.3")
-		tx.Update(&next)
-	})
-	awaitMigration(t, s)
-	checkState(t, s, store.Capability)
-
-	stop()
-	s, raft, stop = openRaft(t, dir, fixtureNode) // replays the migration
-	checkState(t, s, store.Capability)
-	if err := raft.Snapshot(); err != nil {
-		t.Fatal(err)
-	}
-	stop()
-	s, _, _ = openRaft(t, dir, fixtureNode)
-	checkState(t, s, store.Capability)
-}
-
-func TestBackupOfLevelOne(t *testing.T) {
-	// read checks a backup, and that its format is the level.
+// testBackup calls verify for the backup of a fixture, and for a backup of the restored cluster.
+func testBackup(t *testing.T, fixture string, level store.Level, verify func(*testing.T, *store.Store, store.Level)) {
 	read := func(file []byte, level store.Level) *store.Store {
 		t.Helper()
-		_, s, err := backup.Read(bytes.NewReader(file))
-		if want := fmt.Sprintf("meshd backup %d\n", level); err != nil || !bytes.HasPrefix(file, []byte(want)) {
-			t.Fatalf("the backup begins with %.15q, want %q: %v", file, want, err)
+		if want := fmt.Sprintf("meshd backup %d\n", level); !bytes.HasPrefix(file, []byte(want)) {
+			t.Fatalf("the backup begins with %.15q, want %q", file, want)
 		}
-		checkState(t, s, level)
+		s := readBackup(t, file)
+		verify(t, s, level)
 		return s
 	}
-	write := func(s *store.Store) []byte {
-		t.Helper()
-		var file bytes.Buffer
-		if err := backup.Write(&file, s, "1.2.3"); err != nil {
-			t.Fatal(err)
-		}
-		return file.Bytes()
-	}
-	s := read(must(os.ReadFile(fixtures+"swarm.backup")), store.LevelFirst)
-	must(admission.Restore(t.Context(), admission.RestoreConfig{
-		Store: s, Description: store.WithVersion(swarm.NodeDescription{Hostname: "new"}, "1.2.3"), Addr: "192.0.2.1:2377",
-	}))
-	read(write(s), store.LevelFirst)
-	for done := false; !done; {
-		storetest.Do(t, s, s.Local(), func(tx *store.Tx) { done = !tx.RaiseLevel(nil) && tx.Migrate() == nil && tx.Len() == 0 })
-	}
-	read(write(s), store.Capability)
+	m := restore(t, read(must(os.ReadFile(fixture+"swarm.backup")), level))
+	m.awaitLevel(store.Capability)
+	var file bytes.Buffer
+	check(backup.Write(&file, m.manager.Store(), version))
+	read(file.Bytes(), store.Capability)
 }
+
+func testFixture(t *testing.T, fixture, id string, level store.Level, verify func(*testing.T, *store.Store, store.Level)) {
+	t.Parallel()
+	at(t, recordedBy, func(t *testing.T) { testRaft(t, fixture, id, level, verify) })
+	at(t, recordedBy, func(t *testing.T) { testBackup(t, fixture, level, verify) })
+}
+
+func TestStateOfLevelOne(t *testing.T) { testFixture(t, fixtures, fixtureNode, 1, checkState) }

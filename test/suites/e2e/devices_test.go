@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/meshd/meshd/test/support/repairs"
+
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
@@ -70,6 +72,7 @@ func TestDevices(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2edevices"), "--nodes", inLongRun("3", "2"), "--managers", "1")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	repairs.Provoke(t, c.name)
 	c.script("node2", "iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT; iptables -A INPUT -i lo -j ACCEPT")
 	c.typed("docker network create -d overlay shared", deployDevices("shop"), deployDevices("bank"))
 	for _, s := range []string{"shop_db", "shop_web", "bank_db", "bank_web"} {

@@ -1,9 +1,12 @@
 package e2e
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,8 +14,9 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/need"
 	"github.com/meshd/meshd/test/support/probe"
 )
@@ -21,12 +25,15 @@ import (
 type releaseDrill struct {
 	*upgraded
 	floating string
+	// builds has the meshd of each node that was restarted.
+	builds map[string]string
 }
 
 // drillEnds are a node of each driver. Both run the tasks of all global services.
 var drillEnds = []string{"node2", "node4"}
 
-// TestUpgradeLastRelease upgrades a cluster of the release in test/last-release node by node under load.
+// TestUpgradeLastRelease upgrades a cluster of the release in test/last-release node by node under load, goes back while the level is held,
+// and upgrades again. On the way, a leader of each version serves nodes of the other.
 func TestUpgradeLastRelease(t *testing.T) {
 	requireMachine(t)
 	d := upLastRelease(t)
@@ -39,20 +46,27 @@ func TestUpgradeLastRelease(t *testing.T) {
 	checkCalls := d.load()
 	containers, backups, before := d.containers(nodes), d.backups("db"), d.storedObjects()
 
-	for i, node := range nodes {
-		d.start(node, d.next)
-		d.showsOn(node, "info --format {{.Swarm.LocalNodeState}}/{{.Swarm.Error}}/", "active//")
-		d.shows("node inspect "+node, `"Name": "`+feature.Compose.Plugin+`"`)
-		d.shows("node ls --format {{.Status}}", "Ready Ready Ready Ready")
-		d.checkCertificate(node)
-		if i == 0 {
-			d.closePort("node2", "7001")
-			d.closePort("node1", "7002")
-		}
-	}
+	d.install(d.next, "node2")
+	d.closePort("node2", "7001")
+	d.closePort("node1", "7002")
+	d.install(d.next, "node3", "node4")
+	d.checkLeader(d.old, "early")
+	d.install(d.next, "node1")
+	d.shows("swarm level", fmt.Sprintf("Level: %d Supported: %d Held by: administrator", store.Floor, store.Capability))
+
+	d.install(d.old, "node4", "node2")
+	d.checkLeader(d.next, "late")
+	d.install(d.old, "node3", "node1")
+	d.mustDocker("node1", "config", "create", "written-after-going-back", d.root)
+	d.checkFeatures("kept")
+
 	d.shows("swarm level --release", "released")
+	d.install(d.next, "node2", "node3")
+	d.showsOn("node2", "swarm level", fmt.Sprintf("Level: %d", store.Floor))
+	d.install(d.next, "node1", "node4")
 	d.shows("swarm level", newestLevel)
 	d.mesh("node1", "policy", "wait")
+	d.checkFeatures("kept")
 	checkCalls()
 
 	d.checkStored(before, d.mustDocker("node1", "service", "inspect", "--format", "{{.ID}}", "door"))
@@ -68,6 +82,135 @@ func TestUpgradeLastRelease(t *testing.T) {
 	d.mesh("node1", "volume", "backup", "db")
 	d.mesh("node1", "volume", "restore", "--yes", "--id", backups[0], "db")
 	d.reads("db", "backed up before")
+	if long.Run() {
+		d.checkOldManager()
+	}
+	d.mustDocker("node3", "config", "inspect", "written-after-going-back")
+}
+
+// TestUpgradeTooOldWorker upgrades the manager of a worker that is two releases behind.
+func TestUpgradeTooOldWorker(t *testing.T) {
+	long.Only(t)
+	requireMachine(t)
+	c := upEarlier(t, "e2eupold", tooOldRelease, "--nodes", "2", "--managers", "1")
+	c.create("web", "--constraint", "node.hostname==node2", "--publish", "mode=host,published=8080,target=8080", image)
+	c.running("node1", "web", 1)
+	containers := c.containers([]string{"node2"})
+	c.start("node1", c.next)
+	c.showsOn("node2", "info --format {{.Swarm.Error}}", "too old")
+	c.eventually("a problem names the worker", func() error {
+		if all := fmt.Sprint(c.openProblems()); !strings.Contains(all, "node2") || !strings.Contains(all, "too old") {
+			return fmt.Errorf("the problems are %s", all)
+		}
+		return nil
+	})
+	c.shows("node inspect --format {{.Status.State}} node2", "down")
+	c.answers(c.address("node2") + ":8080")
+	if now := c.containers([]string{"node2"}); !slices.Equal(now, containers) {
+		t.Errorf("containers have changed:\n%q\nwant\n%q", now, containers)
+	}
+	c.start("node2", c.next)
+	c.eventually("both nodes are ready", func() error { return readyNodes(c.cluster, "node1", 2) })
+	c.running("node1", "web", 1)
+}
+
+// tooOldRelease is 0.6, which reports the same capability as 0.7.
+const tooOldRelease = "8e442f27"
+
+// install restarts nodes with a build of meshd, one after the other.
+func (d releaseDrill) install(meshd string, nodes ...string) {
+	d.t.Helper()
+	capability := map[string]store.Level{d.old: store.Floor, d.next: store.Capability}[meshd]
+	for _, node := range nodes {
+		d.start(node, meshd)
+		d.builds[node] = meshd
+		d.showsOn(node, "info --format {{.Swarm.LocalNodeState}}/{{.Swarm.Error}}/", "active//")
+		d.shows("node inspect "+node, fmt.Sprintf(`"mesh.capability": "%d"`, capability))
+		d.shows("node ls --format {{.Status}}", "Ready Ready Ready Ready")
+		d.checkCertificate(node)
+	}
+}
+
+// checkLeader restarts leaders until one has a build of meshd. Then it checks services that this one has found, and new ones.
+func (d releaseDrill) checkLeader(meshd, name string) {
+	for {
+		var leader string
+		d.eventually("there is a leader", func() error {
+			if leader = d.leader("node1"); leader == "" {
+				return errors.New("there is none")
+			}
+			return nil
+		})
+		has := cmp.Or(d.builds[leader], d.old)
+		if has == meshd {
+			break
+		}
+		d.install(has, leader)
+	}
+	d.createFeatures(name)
+	d.checkFeatures(name)
+	d.checkFeatures("kept")
+	d.mustDocker("node1", "service", "rm", name)
+}
+
+// createFeatures runs a service on drillEnds that depends on both the leader and the nodes: it has a gateway, a primary and a login.
+func (d releaseDrill) createFeatures(name string) {
+	d.create(name, strings.Fields("--replicas 2 --replicas-max-per-node 1 --constraint node.hostname!=node1 "+
+		"--constraint node.hostname!=node3 --hostname {{.Node.Hostname}} --stop-signal SIGKILL -l mesh.egress="+d.floating+
+		" -l mesh.primary=http://:8080/healthz -l mesh.http.tls=off -l mesh.http.host="+name+".test -l mesh.http.users="+sesame+" "+image)...)
+	d.running("node1", name, len(drillEnds))
+}
+
+func (d releaseDrill) checkFeatures(name string) {
+	d.t.Helper()
+	visit := func(node string, args ...string) string {
+		curl := []string{"curl", "-s", "-m", "5", "-H", "Host: " + name + ".test", d.address(node) + "/?hostname"}
+		return d.outside(append(curl, args...)...).out
+	}
+	d.eventually(name+" leads to one primary", func() error {
+		var reached []string
+		for _, node := range slices.Repeat(drillEnds, 4) {
+			reached = append(reached, visit(node, "-u", "ann:sesame"))
+		}
+		if !strings.HasPrefix(reached[0], "hostname node") || len(slices.Compact(reached)) != 1 {
+			return fmt.Errorf("the responses are %q", reached)
+		}
+		return nil
+	})
+	for _, node := range drillEnds {
+		if status := visit(node, "-o", "/dev/null", "-w", "%{http_code}"); status != "401" {
+			d.t.Errorf("%s responds for %s without a login with status %s, want 401", node, name, status)
+		}
+		tk := d.taskOf(name, node)
+		d.eventually(name+" on "+node+" uses its gateway", func() error {
+			if r := d.in(tk, "sample", "get", "-field", "client", "http://"+d.partner()+"/"); !strings.HasPrefix(r.out, d.floating) {
+				return fmt.Errorf("%v", r)
+			}
+			return nil
+		})
+	}
+}
+
+// partner returns the address of the server on the lab's client machine.
+func (d releaseDrill) partner() string {
+	addr := netip.MustParseAddr(d.floating).As4()
+	addr[3] = 200
+	return netip.AddrFrom4(addr).String() + ":8080"
+}
+
+func (d releaseDrill) servePartner() {
+	server := exec.CommandContext(d.t.Context(), "ip", "netns", "exec", d.name+"-client", filepath.Join(d.bin, "sample"), "serve")
+	if err := server.Start(); err != nil {
+		d.t.Fatal(err)
+	}
+	d.t.Cleanup(func() { _ = server.Wait() }) // it is killed
+}
+
+// checkOldManager starts the last release on the state of a higher level. It must say what is wrong, and damage nothing.
+func (d releaseDrill) checkOldManager() {
+	d.start("node3", d.old)
+	d.showsOn("node3", "info --format {{.Swarm.Error}}", "upgrade meshd")
+	d.install(d.next, "node3")
 }
 
 func upLastRelease(t *testing.T) releaseDrill {
@@ -80,12 +223,13 @@ func upLastRelease(t *testing.T) releaseDrill {
 		return path
 	}
 	c := &upgraded{cluster: prepare(t, labname.Of("e2euplast")), next: withFlags(filepath.Join(binDir(t), "meshd"))}
-	c.env = append(c.env, "MESHD="+withFlags(buildRelease(t, need.LastRelease(t))))
+	c.old = withFlags(buildRelease(t, need.LastRelease(t)))
+	c.env = append(c.env, "MESHD="+c.old)
 	target := t.TempDir()
 	c.up("--nodes", "4", "--managers", "3")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
 	c.mesh("node1", "volume", "target", "set", target)
-	return releaseDrill{c, netip.MustParseAddr(c.address("node4")).Next().String()}
+	return releaseDrill{c, netip.MustParseAddr(c.address("node4")).Next().String(), map[string]string{}}
 }
 
 func (d releaseDrill) deploy() {
@@ -112,6 +256,9 @@ func (d releaseDrill) deploy() {
 	d.mesh("node1", "volume", "backup", "db")
 	d.writeNote("node3", "db", "never backed up")
 	d.mesh("node1", "address", "move", d.floating, "--to", "node2")
+	d.servePartner()
+	d.createFeatures("kept")
+	d.checkFeatures("kept")
 	d.shows("http root", "BEGIN CERTIFICATE")
 	d.root = temporary(d.t, d.meshctl("node1", "http", "root").out+"\n")
 	d.certificate = d.served("node1")

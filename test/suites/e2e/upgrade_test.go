@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -9,20 +10,20 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
-	"github.com/meshd/meshd/test/support/probe"
 )
 
 // What "swarm level" and "node inspect" show after an upgrade.
 var newestLevel, newestCapability = fmt.Sprint("Level: ", store.Capability), fmt.Sprintf(`"mesh.capability": "%d"`, store.Capability)
 
-// levelOneRelease is the last release whose nodes report no capability.
+// levelOneRelease is 0.2, the last release whose nodes report no capability.
 const levelOneRelease = "8b1f74e5"
 
 // buildRelease builds the daemons of a commit of this repository, unless they exist, and returns the path of meshd.
@@ -47,74 +48,77 @@ type upgraded struct {
 
 const upgradedHost = "shop.example.com"
 
-// largeSecret takes several messages between nodes that both support that.
+// largeSecret takes several messages between nodes.
 var largeSecret = strings.Repeat("sesame.", 30000)
 
-// TestUpgrade upgrades a cluster node by node under load, goes back while the level is held, and lets the level rise.
+// upEarlier starts a lab with an earlier release.
+func upEarlier(t *testing.T, purpose, commit string, args ...string) *upgraded {
+	c := &upgraded{cluster: prepare(t, labname.Of(purpose)), old: buildRelease(t, commit), next: filepath.Join(binDir(t), "meshd")}
+	c.env = append(c.env, "MESHD="+c.old)
+	c.up(args...)
+	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	return c
+}
+
+// upgradeStopped shuts all these nodes down, boots them with the present version, and waits for the newest level.
+func (c *upgraded) upgradeStopped(nodes ...string) {
+	c.t.Helper()
+	l := c.lab()
+	together := func(step func(context.Context, string) error) {
+		var all errgroup.Group
+		for _, node := range nodes {
+			all.Go(func() error { return step(c.t.Context(), node) })
+		}
+		if err := all.Wait(); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	together(l.Stop)
+	for _, node := range nodes {
+		c.replace(node, c.next)
+	}
+	together(l.Start)
+	for _, node := range nodes {
+		c.shows("node inspect "+node, newestCapability)
+	}
+	c.eventually("all nodes are ready", func() error { return readyNodes(c.cluster, "node1", len(nodes)) })
+	c.shows("swarm level", newestLevel)
+}
+
+// TestUpgrade stops a cluster of release 0.2, and starts the present version on its data.
 func TestUpgrade(t *testing.T) {
 	long.Only(t)
 	requireMachine(t)
-	c := &upgraded{cluster: prepare(t, labname.Of("e2eupgrade")), old: buildRelease(t, levelOneRelease), next: filepath.Join(binDir(t), "meshd")}
-	c.env = append(c.env, "MESHD="+c.old)
-	c.up("--nodes", "4", "--managers", "3")
+	c := upEarlier(t, "e2eupgrade", levelOneRelease, "--nodes", "4", "--managers", "3")
 	c.populate()
-	c.checkRouteRisks()
-	c.checkStack()
 	managers := []string{"node1", "node2", "node3"}
-	containers := c.containers(managers)
-	k := &calls{c: c.cluster}
-	t.Cleanup(func() { k.stop() })
+	c.upgradeStopped(managers...)
+
+	c.running("node1", "shop", 3)
 	for _, node := range managers {
-		for _, port := range []string{"80", "8080"} {
-			k.start(probe.Spec{
-				Node: lab.Client, Sample: filepath.Join(c.bin, "sample"), Target: "http://" + c.address(node) + ":" + port + "/",
-				Every: 50 * time.Millisecond, Timeout: 20 * time.Second,
-			})
-		}
+		c.checkCertificate(node)
+		c.answers(c.address(node) + ":8080")
+		c.answers(c.address(node) + ":80")
 	}
-	from := k.calm(2 * time.Second)
-
-	c.shows("swarm level --hold", "held")
-	c.shows("swarm level", "Level: 1 Supported: 1 Held by: administrator")
-	c.restart("node3", c.next)
-	c.restart("node2", c.next)
-	c.showsOn("node2", "swarm level", "upgrade meshd on node1;")
-	c.restart("node1", c.next)
-	c.mustDocker("node1", "swarm", "update", "--task-history-limit", "4")
-	c.shows("swarm level", fmt.Sprintf("Level: 1 Supported: %d Held by: administrator To rise: release", store.Capability))
-	if r := c.meshctl("node1", "node", "ls"); strings.Contains(r.out, "unknown") || !strings.Contains(r.out, "MESHD VERSION") {
-		t.Errorf("want the versions of all nodes, got %v", r)
-	}
-
-	c.restart("node2", c.old)
-	c.shows("swarm level --release", "released")
-	c.shows("swarm level", fmt.Sprintf("Level: 1 Supported: %d To rise: upgrade meshd on node2", store.Capability))
-	c.mustDocker("node2", "config", "create", "written-after-going-back", c.root)
-	c.restart("node2", c.next)
-	c.shows("swarm level", newestLevel)
-
-	k.callFor(2 * time.Second)
-	k.none(from)
-	if now := c.containers(managers); !slices.Equal(now, containers) {
-		t.Errorf("containers have changed:\n%q\nwant\n%q", now, containers)
-	}
+	c.checkSecret("reader", "node2")
 	c.checkVolume()
-	c.checkOldNode()
-	c.checkOldManager()
+	c.checkRemovedNode()
+	c.checkChangedStack()
 }
 
-// populate removes node4 without its knowledge, and starts services with a secret and a certificate.
+// populate removes node4 without its knowledge, and starts services with a secret, a certificate and a volume.
 func (c *upgraded) populate() {
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
 	c.mustDocker("node1", "secret", "create", "password", temporary(c.t, largeSecret))
-	c.checkNewWorker()
-	c.signal("node4", lab.Meshd, syscall.SIGTERM)
+	c.must("meshctl", "lab", "kill", "--name", c.name, "node4")
 	c.mustDocker("node1", "node", "rm", "--force", "node4")
 	c.create("shop", "--replicas", "3", "--secret", "password", "--publish", "8080:8080", "--label", "mesh.http.host="+upgradedHost, image)
 	c.create("site", "--replicas", "2", "--label", "mesh.http.tls=off",
 		"--label", "mesh.http.host="+c.address("node1")+","+c.address("node2")+","+c.address("node3"), image)
 	c.createWriter("db", "source=data", "--constraint", "node.hostname==node3")
 	c.running("node1", "db", 1)
+	c.writeNote("node3", "data", "from before")
+	c.mustDocker("node1", "stack", "deploy", "--resolve-image", "never", "-c", c.stackFile("node1", "first", ""), "notes")
+	c.running("node1", "notes_app", 1)
 	c.running("node1", "shop", 3)
 	c.running("node1", "site", 2)
 	c.shows("http root", "BEGIN CERTIFICATE")
@@ -125,16 +129,6 @@ func (c *upgraded) populate() {
 // risks runs the check that the package runs on node1.
 func (c *upgraded) risks() result {
 	return c.on("node1", "env", "PATH="+c.bin+":"+os.Getenv("PATH"), "meshctl", "--host", "unix:///run/meshd/meshd.sock", "node", "upgrade", "--check", "node1")
-}
-
-// checkRouteRisks checks that the upgrade would stop for a site that only the earlier release serves.
-func (c *upgraded) checkRouteRisks() {
-	c.mesh("node1", "swarm", "update", "--traefik-labels", "on")
-	c.create("blog", "--replicas", "0", "--label", "mesh.publish=lo", "--label", "traefik.http.routers.blog.rule=Host(`blog.example.com`)", image)
-	r := c.risks()
-	c.refused(r, "blog: mesh.publish will restrict")
-	c.refused(r, "traefik.enable")
-	c.mustDocker("node1", "service", "rm", "blog")
 }
 
 // served returns the certificates that a node presents.
@@ -193,58 +187,27 @@ func (c *upgraded) start(node, meshd string) {
 	c.must("meshctl", "lab", "start", "--name", c.name, node)
 }
 
-// restart replaces meshd on a manager, and waits until the cluster knows its version.
-func (c *upgraded) restart(node, meshd string) {
-	c.t.Helper()
-	c.start(node, meshd)
-	c.eventually(node+" is back", func() error {
-		r := c.docker(node, "node", "inspect", "self", "--format", `{{.Status.State}} {{.ManagerStatus.Reachability}} {{.Description.Engine.Labels}}`)
-		if !strings.HasPrefix(r.out, "ready reachable") || strings.Contains(r.out, "mesh.version") != (meshd == c.next) {
-			return fmt.Errorf("%v", r)
-		}
-		return nil
-	})
-	c.checkCertificate(node)
-}
-
-// checkVolume checks that the volume of a task from before the upgrade is recorded, and that the task stays with it once the administrator switches.
+// checkVolume checks that a volume from before the upgrade has its data and a record, and that it pins its task.
 func (c *upgraded) checkVolume() {
-	c.shows("volume ls --all-nodes", "data node3 6B db")
-	c.shows("doctor", "tasks of db start elsewhere with empty volumes -> let them wait for their data: meshctl swarm update --volumes pinned")
-	c.shows("swarm update --volumes pinned", "Swarm updated")
-	c.mustDocker("node1", "service", "update", "-d", "--label-add", "mesh.volume.move=false", "--constraint-rm", "node.hostname==node3", "--constraint-add", "node.hostname==node2", "db")
+	c.reads("db", "from before")
+	c.shows("volume ls --all-nodes --format {{.Name}}", "data")
+	c.mustDocker("node1", "service", "update", "-d", "--label-add", "mesh.volume.move=false",
+		"--constraint-rm", "node.hostname==node3", "--constraint-add", "node.hostname==node2", "db")
 	c.taskError("db", "volume data is on node node3")
 }
 
-// checkOldNode starts the removed node, which still has the earlier release. It may come back as a worker only.
-func (c *upgraded) checkOldNode() {
+// checkRemovedNode upgrades the removed node. It has to join again.
+func (c *upgraded) checkRemovedNode() {
+	c.replace("node4", c.next)
 	c.must("meshctl", "lab", "start", "--name", c.name, "node4")
 	c.showsOn("node4", "info --format {{.Swarm.Error}}", "this node was removed from the swarm")
 	c.mustDocker("node4", "swarm", "leave", "--force")
-	join := func(role string) result {
-		token := c.mustDocker("node1", "swarm", "join-token", "--quiet", role)
-		return c.docker("node4", "swarm", "join", "--advertise-addr", c.address("node4"), "--token", token, c.address("node1"))
-	}
-	refusal := fmt.Sprint("node node4 cannot become a manager: the swarm is at level ", store.Capability)
-	c.refused(join("manager"), refusal)
-	if r := join("worker"); r.code != 0 {
-		c.t.Fatalf("join as a worker: %v", r)
-	}
-	c.refused(c.docker("node1", "node", "promote", "node4"), refusal)
+	token := c.mustDocker("node1", "swarm", "join-token", "--quiet", "worker")
+	c.mustDocker("node4", "swarm", "join", "--advertise-addr", c.address("node4"), "--token", token, c.address("node1"))
 
 	// This node has nothing yet, so it gets the certificate and the secret from the migrated state.
 	c.checkCertificate("node4")
-	c.checkSecret("old-reader", "node4")
-	c.checkSecret("upgraded-reader", "node2")
-	c.checkChangedStack()
-}
-
-// checkNewWorker upgrades node4 before the managers, and takes it back.
-func (c *upgraded) checkNewWorker() {
-	c.start("node4", c.next)
-	c.shows("node inspect node4", "mesh.version")
 	c.checkSecret("new-reader", "node4")
-	c.replace("node4", c.old)
 }
 
 // checkSecret checks that a new service on a node gets the secret.
@@ -258,38 +221,29 @@ func (c *upgraded) checkSecret(service, node string) {
 	c.mustDocker("node1", "service", "rm", service)
 }
 
-// deployStack deploys a service with a config to a node. more holds further keys of the service.
-func (c *upgraded) deployStack(node, config, more string) result {
-	file := temporary(c.t, fmt.Sprintf(`
+// stackFile describes a service with a config on a node. more holds further keys of the service.
+func (c *upgraded) stackFile(node, config, more string) string {
+	return temporary(c.t, fmt.Sprintf(`
 services:
   app: {image: %q, configs: [note], deploy: {placement: {constraints: [node.hostname==%s]}, update_config: {monitor: 1s}}, %s}
 configs:
-  note: {content: %s}
-`, image, node, more, config))
-	return c.meshctl("node1", "stack", "deploy", "--detach=false", "--quiet", "-c", file, "notes")
+  note: {file: %q, name: note-%s}
+`, image, node, more, temporary(c.t, config), config))
+}
+
+func (c *upgraded) deployStack(node, config, more string) result {
+	return c.meshctl("node1", "stack", "deploy", "--detach=false", "--quiet", "-c", c.stackFile(node, config, more), "notes")
 }
 
 const showNote = "pre_start: [{command: [/bin/sample, show, /note]}]"
 
-// checkStack deploys with the new meshctl to the earlier release, which cannot run hooks.
-func (c *upgraded) checkStack() {
-	c.deployed(c.deployStack("node1", "first", ""))
-	c.refused(c.deployStack("node1", "first", showNote), "upgrade")
-}
-
-// checkChangedStack gives that stack a hook and another config on a worker of the earlier release, and rolls it back.
+// checkChangedStack gives the stack a hook and another config on the worker, and rolls it back.
 func (c *upgraded) checkChangedStack() {
+	c.shows("service exec notes_app /bin/sample show /note", "first")
+	c.deployed(c.deployStack("node1", "first", ""))
 	c.deployed(c.deployStack("node4", "second", showNote))
 	c.shows("service logs notes_app", "second")
 	c.shows("service exec notes_app /bin/sample show /note", "second")
 	c.deployed(c.meshctl("node1", "stack", "rollback", "--quiet", "notes"))
 	c.shows("service exec notes_app /bin/sample show /note", "first")
-}
-
-// checkOldManager starts the earlier release on the state of a higher level. It must say what is wrong, and damage nothing.
-func (c *upgraded) checkOldManager() {
-	c.start("node3", c.old)
-	c.showsOn("node3", "info --format {{.Swarm.Error}}", "which this version does not support: upgrade meshd")
-	c.restart("node3", c.next)
-	c.mustDocker("node3", "config", "inspect", "written-after-going-back")
 }

@@ -9,44 +9,39 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/moby/moby/client"
 	"github.com/moby/moby/client/pkg/versions"
 
-	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
 )
 
-// levelTwoRelease is the last release that knows a volume only by its name and node.
+// levelTwoRelease is 0.3, the last release that knows a volume only by its name and node.
 const levelTwoRelease = "d37aca29"
 
-// TestUpgradeVolumes upgrades a cluster with volumes node by node. Each volume has the name of the service that writes to it.
+// TestUpgradeVolumes stops a cluster of release 0.3, and starts the present version on its volumes. Each volume has the name of the service
+// that writes to it.
 func TestUpgradeVolumes(t *testing.T) {
 	long.Only(t)
 	requireMachine(t)
-	c := &upgraded{cluster: prepare(t, labname.Of("e2eupvolumes")), old: buildRelease(t, levelTwoRelease), next: filepath.Join(binDir(t), "meshd")}
-	c.env = append(c.env, "MESHD="+c.old)
 	target := t.TempDir()
-	c.up("--nodes", "3", "--managers", "2")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c := upEarlier(t, "e2eupvolumes", levelTwoRelease, "--nodes", "3", "--managers", "2")
 	c.mesh("node1", "volume", "target", "set", target)
-	c.checkAnycastRisk()
 	c.populateVolumes()
-
-	nodes := []string{"node2", "node1", "node3"} // the level rises while the worker has the earlier release
-	containers, backups := c.containers(nodes), c.backups("moved")
-	for _, node := range nodes {
-		c.start(node, c.next)
-		c.shows("node inspect "+node, newestCapability)
-		c.shows("node ls --format {{.Status}}", "Ready Ready Ready")
-		c.mesh("node1", "volume", "backup", "series")
+	backups := c.backups("moved")
+	if _, err := os.Stat(c.markFile("node1", "split")); err == nil {
+		t.Fatal("the earlier release has marked a volume")
 	}
-	c.shows("swarm level", newestLevel)
+	c.upgradeStopped("node1", "node2", "node3")
+
+	c.reads("moved", "never backed up")
+	c.reads("series", "first")
+	c.checkMarked("split", "node1", "of the writer")
+	c.checkMarked("reader", "node2", "of the reader")
+	c.mesh("node1", "volume", "backup", "series")
 	c.checkSeries()
 	join := c.adviceForSplit()
-	if now := c.containers(nodes); !slices.Equal(now, containers) {
-		t.Fatalf("containers have changed:\n%q\nwant\n%q", now, containers)
-	}
 	if now := c.backups("moved"); !slices.Equal(now, backups) {
 		t.Fatalf("the backups are %q, want %q", now, backups)
 	}
@@ -97,6 +92,25 @@ func (c *upgraded) startOn(node, service string, create func()) {
 	create()
 	c.runsOnlyOn(service, node)
 	setOthers("active")
+}
+
+// markFile returns the path of the file that identifies a volume.
+func (c *upgraded) markFile(node, volume string) string {
+	return filepath.Join(c.mustDocker(node, "volume", "inspect", "--format", "{{.Mountpoint}}", volume), "..", "meshd-receipt")
+}
+
+// checkMarked checks that a service has its copy of the volume split, and that this had a mark before the task started.
+func (c *upgraded) checkMarked(service, node, note string) {
+	c.reads(service, note)
+	mark, err := os.Stat(c.markFile(node, "split"))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	tk := c.taskOf(service, node)
+	text := c.mustDocker(node, "container", "inspect", "--format", "{{.State.StartedAt}}", tk.Name+"."+tk.ID)
+	if started, err := time.Parse(time.RFC3339Nano, text); err != nil || started.Before(mark.ModTime()) {
+		c.t.Errorf("%s started at %s, and its volume got a mark at %v", service, text, mark.ModTime())
+	}
 }
 
 func (c *upgraded) writeNote(node, volume, text string) {
@@ -205,13 +219,4 @@ func (c *upgraded) prune(api *client.Client, err error) {
 	if err := errors.Join(containersErr, volumesErr); err != nil {
 		c.t.Fatal(err)
 	}
-}
-
-// checkAnycastRisk checks that the upgrade would stop for a port that the earlier release has opened on an address of lo.
-func (c *upgraded) checkAnycastRisk() {
-	c.create("anycast", "--replicas", "0", "--publish", "8053:8080", "--label", "mesh.publish="+c.address("node1"), image)
-	c.script("node1", "ip address add 192.0.2.53/32 dev lo")
-	c.refused(c.risks(), "anycast: it will not be published on 192.0.2.53")
-	c.mustDocker("node1", "service", "rm", "anycast")
-	c.script("node1", "ip address delete 192.0.2.53/32 dev lo")
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/test/support/repairs"
+
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/need"
 )
@@ -43,6 +45,7 @@ func TestLimitsAreNamed(t *testing.T) {
 	serveEcho(t, app, "4", netip.AddrPortFrom(app.addrs[0], 5001))
 	floating := s.labAddr(0, furtherAddr).String()
 	s.meshctl("address", "create", floating)
+	repairs.Provoke(t, s.Name())
 	node.sh(t, "ip address add 2001:db8::1/128 dev lo; iptables -w -I DOCKER-USER -p tcp --dport 5000 -j DROP")
 	node.sh(t, "iptables -w -I DOCKER-USER -i br-+ -d 169.254.169.254 -j DROP")
 	// As vmxnet3 does, the second node's card gives TCP in the tunnel a wrong checksum.
@@ -102,6 +105,7 @@ func TestUpgradedNodeObeysDockerUser(t *testing.T) {
 	must(t, os.Remove(marker))
 	must(t, s.Start(t.Context(), "node1"))
 	await("the port is open without a rule", true, "")
+	repairs.Provoke(t, s.Name())
 	s.nodes[0].sh(t, fmt.Sprint("iptables -w -I DOCKER-USER -j DROP -s ", s.client.addrs[0]))
 	await("the node obeys the rule", false, "none of its rules")
 	if _, err := os.Stat(marker); err != nil {

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/test/support/repairs"
+
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/overlay/userchain"
 	"github.com/meshd/meshd/test/support/eventually"
@@ -69,6 +71,7 @@ type ruleSite struct {
 
 func newRuleSite(t *testing.T) *ruleSite {
 	s := &ruleSite{site: newSite(t, 1)}
+	repairs.Provoke(t, s.Name()) // meshd calls DOCKER-USER only while it has rules
 	const project = `{services: {app: {image: meshd/sample, command: [sleep, 24h], ports: ["%d:5000", "%[1]d:5000/udp"]}}}`
 	s.save("plain/compose.yaml", fmt.Sprintf(project, plainPort))
 	s.save("ours/compose.yaml", fmt.Sprintf(project, taskPort))

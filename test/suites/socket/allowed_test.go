@@ -52,7 +52,7 @@ var allowed = map[string]func(difference) bool{
 			d.meshd["status"] == "400" && slices.Contains([]string{"/v1.11", "/v1.23", "/v1.99", "/v2.0"}, d.version)
 	},
 	"the cluster's part": func(d difference) bool { // see also withoutCluster
-		return d.name == "header Swarm"
+		return d.name == "header Swarm" || d.name == "header Warning" && d.path == "/networks" && d.state == noQuorum
 	},
 	"unknown networks": func(d difference) bool {
 		unreachable := (d.state == noQuorum || d.state == stopped) && d.meshd["status"] == "503"

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/cmd/version"
 )
 
 // messages are those with which the overlay and the load balancer log a repair.
@@ -72,8 +74,13 @@ func IsRepair(line string) bool {
 func unprovoked(lab, log string) (lines []string) {
 	mu.Lock()
 	defer mu.Unlock()
+	release, _, _ := strings.Cut(version.Read().Version, "~")
+	earlier := false // upgrade tests also run earlier releases, with the faults that those have
 	for line := range strings.Lines(log) {
-		if !IsRepair(line) {
+		if _, started, found := strings.Cut(line, `msg="meshd started" version=`); found {
+			earlier = !strings.HasPrefix(started, release)
+		}
+		if earlier || !IsRepair(line) {
 			continue
 		}
 		stamp, _, _ := strings.Cut(strings.TrimPrefix(line, "time="), " ")

@@ -40,7 +40,8 @@ func ask(ctx context.Context, cli command.Cli, call string, in, out any) error {
 
 // survey returns what the nodes have, or nothing if the user is no admin.
 func survey(ctx context.Context, cli command.Cli, req project.SurveyRequest) (all []project.Survey, err error) {
-	if err = ask(ctx, cli, project.CallSurvey, req, &all); errdefs.IsPermissionDenied(err) {
+	err = ask(ctx, cli, project.CallSurvey, req, &all)
+	if errdefs.IsPermissionDenied(err) {
 		return nil, nil
 	}
 	return all, err

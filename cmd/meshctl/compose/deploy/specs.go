@@ -92,7 +92,7 @@ func (d *facts) complete(stack *translate.Result, name string) error {
 }
 
 // formerConstraint is in the stored specs of services with executable files that were deployed up to release 0.7. All nodes meet it.
-const formerConstraint = "engine.labels." + label.Capability + "!=2"
+var formerConstraint = "engine.labels." + label.Capability + "!=2"
 
 // keepFormerConstraint keeps formerConstraint at its position, because a changed spec can replace the tasks of a service.
 func keepFormerConstraint(old, next *swarm.Placement) {

@@ -250,7 +250,7 @@ func (c *Control) LoseAcknowledgement(service string) {
 func (c *Control) seed(t testing.TB) {
 	t.Helper()
 	limit := int64(5)
-	cluster := &store.Cluster{}
+	cluster := &store.Cluster{Level: store.Capability}
 	cluster.ID, cluster.DataPathPort = "clusterid", 4789
 	cluster.Spec.Name = "default"
 	cluster.Spec.Orchestration.TaskHistoryRetentionLimit = &limit
@@ -268,7 +268,7 @@ func (c *Control) seed(t testing.TB) {
 func SwarmNode(id, host string, role swarm.NodeRole, state swarm.NodeState) *store.Node {
 	n := &store.Node{}
 	n.ID, n.Spec.Role, n.Spec.Availability, n.Status.State = id, role, swarm.NodeAvailabilityActive, state
-	n.Description.Hostname = host
+	n.Description = store.WithVersion(swarm.NodeDescription{Hostname: host}, "test")
 	n.Description.Engine.EngineVersion = "20.10.24"
 	if role == swarm.NodeRoleManager {
 		n.ManagerStatus = &swarm.ManagerStatus{Reachability: swarm.ReachabilityReachable, Addr: "192.0.2.1:2377"}
@@ -396,3 +396,9 @@ func (c *Control) Wake(ctx context.Context, serviceID, cause string) error {
 
 // WhyAwake implements member.Control.
 func (c *Control) WhyAwake(context.Context, []string) map[string]string { return nil }
+
+// Service returns the service with a name, or nil if there is none.
+func (c *Control) Service(name string) (s *store.Service) {
+	c.store.View(func(v *store.View) { s = v.ServiceByName(name) })
+	return s
+}

@@ -44,7 +44,7 @@ func learnedSince(t time.Time) string {
 
 func inAudit(v *store.View, s *store.Service) bool {
 	mode, _ := netpolicy.Service(s).Mode(v)
-	return mode == netpolicy.Audit && v.Level() >= store.LevelKinds
+	return mode == netpolicy.Audit
 }
 
 // witnesses returns the nodes with tasks in audit mode, and the managers if there are such tasks.

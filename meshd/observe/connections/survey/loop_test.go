@@ -22,7 +22,6 @@ type stack map[string]map[string]string // labels by service
 // newShop returns a cluster with services on one network. Those without rules are in audit mode.
 func newShop(t *testing.T, services stack) cluster {
 	_, c := membertest.New(t)
-	c.Upgrade(t)
 	n := &store.Network{Ready: true}
 	n.ID, n.Spec.Name = "back", "back"
 	c.Create(t, n)

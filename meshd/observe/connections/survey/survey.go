@@ -68,10 +68,8 @@ func missed(node string, r connections.Report, since time.Time) []string {
 
 // fetch returns the report of a node, or an error for users.
 func fetch(ctx context.Context, c Cluster, q question) (r connections.Report, err error) {
-	switch r, err = tunnel.Ask[connections.Report](c.Nodes(), q.path)(ctx, q.node); {
-	case errors.Is(err, tunnel.Status(http.StatusNotFound)):
-		return r, errors.New("its version of meshd has no network policy")
-	case err != nil:
+	r, err = tunnel.Ask[connections.Report](c.Nodes(), q.path)(ctx, q.node)
+	if err != nil {
 		return r, err
 	}
 	now := time.Now().UTC()

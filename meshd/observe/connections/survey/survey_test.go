@@ -26,7 +26,7 @@ import (
 
 const manager, worker = "node1id", "node2id"
 
-// cluster has the stack shop in audit mode, of which web runs on the worker. Nodes without a record respond like older versions.
+// cluster has the stack shop in audit mode, of which web runs on the worker. Nodes without a record respond with an error.
 type cluster struct {
 	*membertest.Control
 	records map[string]*connections.Recorder
@@ -38,7 +38,6 @@ func newRecord(t *testing.T) *connections.Recorder {
 
 func newEmptyCluster(t *testing.T) cluster {
 	_, c := membertest.New(t)
-	c.Upgrade(t)
 	return cluster{c, map[string]*connections.Recorder{manager: newRecord(t), worker: newRecord(t)}}
 }
 

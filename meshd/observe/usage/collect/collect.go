@@ -88,11 +88,8 @@ func (c *collection) plan(v *store.View) {
 // fetch returns the report of a node, or an error for users.
 func (c *collection) fetch(ctx context.Context, s source) (usage.NodeReport, error) {
 	report, err := tunnel.Ask[usage.NodeReport](c.nodes, usage.NodePath+"?"+c.query.Encode())(ctx, s.Node)
-	switch {
-	case err == nil && !validReport(report):
+	if err == nil && !validReport(report) {
 		err = errors.New("the node sent invalid figures")
-	case errors.Is(err, tunnel.Status(http.StatusNotFound)):
-		err = errors.New("its version of meshd does not measure tasks: upgrade the node")
 	}
 	return report, err
 }

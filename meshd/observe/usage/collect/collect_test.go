@@ -75,7 +75,7 @@ func TestSums(t *testing.T) {
 }
 
 func TestPartialFigures(t *testing.T) {
-	from := cluster(t, "down", "empty", "huge", "old", "replaced", "restarted", "slow", "uneven")
+	from := cluster(t, "down", "empty", "huge", "mute", "replaced", "restarted", "slow", "uneven")
 	synctest.Test(t, func(t *testing.T) {
 		got := Report(t.Context(), from, nodes(func(r *http.Request) string {
 			if r.URL.Host == "slow" {
@@ -86,7 +86,7 @@ func TestPartialFigures(t *testing.T) {
 				"restarted": `{"Tasks":{"restarted":{"CPU":1}},"Interrupted":true}`,
 			}[r.URL.Host]
 		}), usage.Query{Service: "webid", History: true})
-		want := []string{"is down", "web.2 has just exited", "invalid", "upgrade", "is down", "restarted", "in time", "invalid"}
+		want := []string{"is down", "web.2 has just exited", "invalid", "404", "is down", "restarted", "in time", "invalid"}
 		if s := got.Services[0]; s.CPU != 1 || s.Measured != 1 || s.Running != 7 || len(got.Missing) != len(want) {
 			t.Fatalf("got %+v, want 1 of 7 tasks and the reasons %q", got, want)
 		}

@@ -44,11 +44,8 @@ func Requests(ctx context.Context, from *store.Store, nodes http.RoundTripper, s
 }
 
 func whyNoRequests(err error) string {
-	switch {
-	case errors.Is(err, tunnel.Status(http.StatusNotFound)):
-		return "its version of meshd does not measure requests: upgrade the node"
-	case errors.Is(err, tunnel.Status(http.StatusInternalServerError)):
-		return "its HTTP proxy does not respond, or is too old to measure requests"
+	if errors.Is(err, tunnel.Status(http.StatusInternalServerError)) {
+		return "its HTTP proxy does not respond"
 	}
 	return protocol.Truncate(err.Error(), protocol.MaxStatusText)
 }

@@ -24,14 +24,14 @@ func (withoutDB) Sees(_ *store.View, o store.Object) bool {
 
 func TestRequests(t *testing.T) {
 	_, c := membertest.New(t)
-	c.Create(t, membertest.SwarmNode("old", "old", swarm.NodeRoleWorker, swarm.NodeStateReady))
+	c.Create(t, membertest.SwarmNode("mute", "mute", swarm.NodeRoleWorker, swarm.NodeStateReady))
 	for _, name := range []string{"web", "api", "db"} {
 		s := &store.Service{SpecVersion: 1}
 		s.ID, s.Spec.Name, s.Spec.Labels = name, name, map[string]string{label.Protocol: "80/http"}
 		c.Create(t, s)
 	}
 	answer := nodes(func(r *http.Request) string {
-		if r.URL.Host == "old" {
+		if r.URL.Host == "mute" {
 			return ""
 		}
 		return strings.ReplaceAll(`[{"Service":"web","Host":"a.example"},{"Service":"api","Caller":"web"},{"Service":"api","Caller":"db"},
@@ -52,8 +52,8 @@ func TestRequests(t *testing.T) {
 				t.Errorf("got %+v, want 4 a second from two nodes, of which a quarter fail", r)
 			}
 		}
-		if fmt.Sprint(pairs) != test.want || len(got.Missing) != 1 || !strings.Contains(got.Missing[0].Reason, "upgrade") {
-			t.Errorf("got %v without %v, want %s without the old node", pairs, got.Missing, test.want)
+		if fmt.Sprint(pairs) != test.want || len(got.Missing) != 1 || !strings.Contains(got.Missing[0].Reason, "404") {
+			t.Errorf("got %v without %v, want %s without the node that fails", pairs, got.Missing, test.want)
 		}
 	}
 }

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"testing"
 
 	"github.com/meshd/meshd/orchestrator/store"
@@ -10,11 +12,13 @@ import (
 // The migration removes the object of a file and creates another. Nodes must not remove the file.
 func TestMigratedFilesAreNotRemoved(t *testing.T) {
 	s, p := storetest.New()
-	storetest.Do(t, s, p, func(tx *store.Tx) { _ = tx.PutFile("key", []byte("value")) })
-	storetest.Create(t, s, p, &store.Cluster{Level: store.LevelKinds})
+	sum := sha256.Sum256([]byte("file:key"))
+	old := &store.Spec{Number: binary.BigEndian.Uint64(sum[:]), RegistryAuth: "file:key:dmFsdWU="}
+	storetest.Create(t, s, p, &store.Cluster{Level: store.Capability}, old)
 	w := s.Watch(nil)
 	defer w.Close()
-	if err := store.Transact(t.Context(), s, p, (*store.Tx).Migrate); err != nil || len(w.C) != 1 {
+	convert := func(tx *store.Tx) error { return tx.Convert(tx.Spec("", old.Number)) }
+	if err := store.Transact(t.Context(), s, p, convert); err != nil || len(w.C) != 1 {
 		t.Fatalf("%d commits, want 1: %v", len(w.C), err)
 	}
 	if u, err := updateOf(*<-w.C); err != nil || len(u.Removed) != 0 || len(u.Files) != 1 || string(u.Files[0].Value) != "value" {

@@ -1,5 +1,4 @@
-// Package stored keeps the routes that are translated from Traefik labels in the specs of services, where nodes of all versions
-// read them.
+// Package stored keeps the routes that are translated from Traefik labels in the specs of services, where nodes read them.
 package stored
 
 import (
@@ -15,14 +14,8 @@ import (
 	"github.com/meshd/meshd/meshd/web/traefik"
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
-
-// RequireNodes returns an error if a node is too old for some translated routes.
-func RequireNodes(v *store.View) error {
-	return v.Require("restricting a PathPrefix of Traefik", store.Need{Level: store.LevelKinds, Nodes: feature.ExtendedHTTP})
-}
 
 func mode(c *store.Cluster) string {
 	if c == nil {
@@ -58,15 +51,11 @@ func input(v *store.View, next *swarm.ServiceSpec) (services []traefik.Service, 
 	if !slices.ContainsFunc(services, func(s traefik.Service) bool { return traefik.Concerns(s.Labels) }) {
 		return nil, cfg
 	}
-	// A node that joins has no capability until its first session. That must not close the routes of an upgraded swarm.
-	upgraded := RequireNodes(v) == nil || slices.ContainsFunc(all, func(s *store.Service) bool {
-		return traefik.Concerns(s.Active().Labels) && label.NewerHTTP(s.Active().Labels) != ""
-	})
-	return services, traefik.Config{Mode: mode(v.Cluster()), OldNodes: !upgraded}
+	return services, traefik.Config{Mode: mode(v.Cluster())}
 }
 
 // Loop is a control loop of the leader. It translates again when a route may have changed without an update of its service: by
-// another service, a rollback, a setting of the swarm or an upgrade.
+// another service, a rollback or a setting of the swarm.
 type Loop struct {
 	store    *store.Store
 	proposer store.Proposer
@@ -82,7 +71,7 @@ func NewLoop(s *store.Store, p store.Proposer, log *slog.Logger) *Loop {
 // Run runs the loop until ctx ends.
 func (l *Loop) Run(ctx context.Context) error { return control.Run(ctx, l.store, l.log, l) }
 
-// Reset implements control.Loop.
+// Reset implements control.Loop. Each leader translates all routes again, since another release may have stored them.
 func (l *Loop) Reset(*store.View) { l.due = true }
 
 // Observe implements control.Loop.
@@ -90,12 +79,9 @@ func (l *Loop) Observe(e store.Event) {
 	switch o := e.Object().(type) {
 	case *store.Service:
 		l.due = l.due || !maps.Equal(routeLabels(e.Old), routeLabels(e.New))
-	case *store.Node:
-		old, _ := e.Old.(*store.Node)
-		l.due = l.due || e.Action != store.Update || old.Capability() != o.Capability()
 	case *store.Cluster:
 		old, _ := e.Old.(*store.Cluster)
-		l.due = l.due || old == nil || mode(old) != mode(o) || old.Level != o.Level
+		l.due = l.due || old == nil || mode(old) != mode(o)
 	}
 }
 

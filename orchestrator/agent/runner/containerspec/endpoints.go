@@ -138,8 +138,7 @@ func leadsOutByEth0(t agent.Task) bool {
 
 func hasMulticast(a agent.Attachment) bool { return protocol.HasMulticast(a.Network.Options) }
 
-// checkKnown returns an error if the managers have not sent a network of the task. That can
-// happen with managers of an earlier version.
+// checkKnown returns an error if the managers have not sent a network of the task.
 func checkKnown(t agent.Task, target string) error {
 	is := func(n protocol.Network) bool { return n.ID == target || n.Name == target }
 	if target == network.NetworkBridge || slices.ContainsFunc(t.Local, is) || slices.ContainsFunc(t.Attachments, func(a agent.Attachment) bool { return is(a.Network) }) {

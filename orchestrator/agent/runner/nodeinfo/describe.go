@@ -100,7 +100,7 @@ func (n *Describer) Describe(ctx context.Context) (swarm.NodeDescription, error)
 		}
 	}
 	if n.cfg.CanHold {
-		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.Waking))
+		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.EBPF))
 	}
 	if n.cfg.CanEnforce != nil && n.cfg.CanEnforce() == nil {
 		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.NetworkPolicy))
@@ -179,12 +179,7 @@ func describe(i system.Info, plugins []swarm.PluginDescription) swarm.NodeDescri
 	add(placement.VolumePlugin, i.Plugins.Volume)
 	// Overlay networks are provided by meshd, whatever plugins the engine has.
 	add("Network", append(slices.Clone(i.Plugins.Network), "overlay"))
-	d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.Compose), store.Plugin(feature.LocalNetworks), store.Plugin(feature.Routing))
-	for _, l := range label.All() {
-		if l.Needs.Plugin != "" {
-			d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(l.Needs))
-		}
-	}
+	add("Mesh", featuresFor07)
 	for lack, has := range map[feature.Feature]bool{
 		feature.NoMemoryLimit: i.MemoryLimit, feature.NoCPULimit: i.CPUCfsQuota, feature.NoProcessLimit: i.PidsLimit,
 	} {

@@ -12,8 +12,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
-	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // plugins returns the volume and log plugins that the engine's info leaves out.
@@ -26,7 +24,7 @@ func (n *Describer) plugins(ctx context.Context) ([]swarm.PluginDescription, err
 		n.log.Warn("cannot list plugins, accepting tasks that need any", "error", err)
 		return nil, nil
 	}
-	out := append(n.legacyPlugins(), store.Plugin(feature.AllPlugins))
+	out := append(n.legacyPlugins(), placement.AllPlugins)
 	kinds := map[string]string{"volumedriver": placement.VolumePlugin, "logdriver": placement.LogPlugin}
 	for _, p := range list.Items {
 		for _, t := range p.Config.Interface.Types {

@@ -2,19 +2,14 @@ package storage
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
-	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
@@ -57,25 +52,6 @@ func (st *Store) DirectoryUser(ctx context.Context, name string) string {
 		return users[i].Name
 	}
 	return ""
-}
-
-// ProtectDirectories makes the directories read-only that containers from earlier versions have mounted below the engine's data.
-// These containers have mounts of their own, and write on.
-func (st *Store) ProtectDirectories(ctx context.Context) error {
-	all, err := st.Engine.Containers(ctx, engine.TaskFilter().Add("label", label.Compose).Add("status", "running", "paused"))
-	for _, c := range all {
-		for _, m := range c.Mounts {
-			if m.Type != mount.TypeVolume || !strings.HasPrefix(m.Destination, label.InPlaceTarget) {
-				continue
-			}
-			v, failure := st.InspectVolume(ctx, m.Name)
-			if failure == nil {
-				failure = unix.Mount("", v.Mountpoint, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY, "")
-			}
-			err = errors.Join(err, failure)
-		}
-	}
-	return err
 }
 
 // ReplacedDirectory implements agent.Writers.

@@ -87,9 +87,7 @@ func Warnings(v *store.View, s *store.Service) (out []string) {
 		}
 		return out
 	}
-	if err := v.Require("label "+label.Backup, store.Need{Level: store.LevelKinds}); err != nil {
-		out = append(out, "nothing is backed up yet: "+err.Error())
-	} else if !HasTarget(v) {
+	if !HasTarget(v) {
 		out = append(out, "nothing is backed up yet: "+NoTarget)
 	}
 	template := &s.Spec.TaskTemplate

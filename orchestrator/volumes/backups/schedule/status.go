@@ -9,7 +9,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -155,15 +154,9 @@ func unreachable(v *store.View, s *store.Service) (out []Status) {
 			continue
 		}
 		for _, name := range expand(covered(&spec.Template), s, t.Slot, n) {
-			status := Status{Service: s.Spec.Name, Volume: name, NodeID: n.ID, Hostname: n.Hostname()}
-			if c := v.Volume(name, n.ID); c != nil && c.Remote {
-				status.Failed = notOnDisk
-			} else if c == nil && (v.Level() < store.LevelKinds || !n.Supports(feature.VolumeReports)) {
-				status.Failed = "the managers or node " + n.Hostname() + " run an earlier version of meshd"
-			}
-			if status.Failed != "" && !seen[name] {
+			if c := v.Volume(name, n.ID); c != nil && c.Remote && !seen[name] {
 				seen[name] = true
-				out = append(out, status)
+				out = append(out, Status{Service: s.Spec.Name, Volume: name, NodeID: n.ID, Hostname: n.Hostname(), Failed: notOnDisk})
 			}
 		}
 	}

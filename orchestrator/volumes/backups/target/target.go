@@ -201,9 +201,6 @@ func (s *Server) replace(ctx context.Context, old target, t store.BackupTarget, 
 }
 
 func mayReplace(view *store.View, t store.BackupTarget, force bool) error {
-	if err := view.Require("a backup target", store.Need{Level: store.LevelKinds}); err != nil {
-		return err
-	}
 	old := view.Cluster().BackupTarget
 	if force || old == nil || old.Password == t.Password || !hasBackups(view) {
 		return nil

@@ -20,6 +20,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/internal/durable"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/test/support/need"
 )
 
@@ -47,7 +48,13 @@ func TestLastReleaseStillHolds(t *testing.T) {
 			t.Errorf("the extractor does not find %s", key)
 		}
 	}
-	found := breaks(released(t, revision), now)
+	was := released(t, revision)
+	for _, l := range label.All() {
+		if _, known := was["label: "+l.Name]; *release == "" && l.New == known {
+			t.Errorf("label %s: New is %t, but it must be set exactly if the last release lacks the label", l.Name, l.New)
+		}
+	}
+	found := breaks(was, now)
 	for line := range strings.Lines(string(must(os.ReadFile("exceptions.txt")))) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue

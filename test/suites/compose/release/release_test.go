@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -16,7 +15,6 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/need"
 )
@@ -67,46 +65,15 @@ func compare(t *testing.T, dir, args string) bool {
 			t.Logf("%s: the release refuses with %v; now: %v", args, refusal, err)
 			return false
 		}
-		if step == "create" && strings.HasPrefix(args, "compose") {
-			takeEth0(t, got, want)
-		}
 		if err != nil {
 			t.Errorf("%s: %v", args, err)
-		} else if diff := cmp.Diff(want, got, cmpopts.IgnoreMapEntries(isEmpty), anyOrderOfTargets); diff != "" {
+		} else if diff := cmp.Diff(want, got, cmpopts.IgnoreMapEntries(isEmpty)); diff != "" {
 			t.Errorf("%s, %s: release-, now+:\n%s", args, step, diff)
 		}
 		before = want
 	}
 	return true
 }
-
-// takeEth0 removes the label that new services of a project get with NET_ADMIN, and that e07b89ce does not know.
-func takeEth0(t *testing.T, now, release map[string]keys) {
-	for name, object := range now {
-		template, _ := object["TaskTemplate"].(keys)
-		container, _ := template["ContainerSpec"].(keys)
-		if !strings.Contains(fmt.Sprint(container["CapabilityAdd"]), "NET_ADMIN") || strings.Contains(fmt.Sprint(release[name]), label.Eth0) {
-			continue
-		}
-		labels := container["Labels"].(keys)
-		if labels[label.Eth0] != label.Eth0Ingress {
-			t.Errorf("%s has the labels %v, want %s", name, labels, label.Eth0)
-		}
-		delete(labels, label.Eth0)
-	}
-}
-
-// anyOrderOfTargets sorts the targets of one secret or config, which "stack deploy" of e07b89ce sends in random order.
-var anyOrderOfTargets = cmp.FilterValues(func(a, _ []any) bool {
-	return len(a) > 0 && strings.Contains(fmt.Sprint(a[0]), "File:map")
-}, cmpopts.AcyclicTransformer("targets", func(refs []any) []any {
-	return slices.SortedStableFunc(slices.Values(refs), func(a, b any) int {
-		if x, y := a.(keys), b.(keys); x["SecretName"] != y["SecretName"] || x["ConfigName"] != y["ConfigName"] {
-			return 0
-		}
-		return strings.Compare(fmt.Sprint(a), fmt.Sprint(b))
-	})
-}))
 
 // isEmpty reports whether a value is null or an empty list, which the API does not tell apart.
 func isEmpty(_ string, value any) bool {

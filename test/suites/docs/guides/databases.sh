@@ -33,5 +33,3 @@ meshctl node update --availability active node3 >/dev/null
 # The job's dump must fill the empty database.
 mv /mnt/dumps/shop-*.dump shop.dump
 follow dump-and-restore-2
-page=docs/details.md
-follow clusters-from-release-02-or-01-do-not-pin-volumes

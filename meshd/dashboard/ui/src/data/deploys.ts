@@ -9,7 +9,7 @@ export interface Deploy {
   Open?: boolean
   Incomplete?: boolean
   Unfinished?: boolean
-  /** Older managers send no Result. Why is the cause of a failure. */
+  /** Result is missing if no leader has judged the deploy. Why is the cause of a failure. */
   Result?: "pending" | "rolled_out" | "failed" | "replaced"
   Why?: string
   Changed: string[] | null

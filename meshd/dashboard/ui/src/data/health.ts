@@ -68,9 +68,7 @@ export const findings = computed(() =>
 export const problems = computed(() => findings.value.filter(p => levelOf(p) !== "idle"))
 
 /** isComplete is false if the manager cannot know all problems. */
-export const isComplete = computed(
-  () => !findings.value.some(p => p.reason === "no_leader" || p.reason === "incomplete"),
-)
+export const isComplete = computed(() => !findings.value.some(p => p.reason === "no_leader"))
 
 export const healthOfService = (s: Service) => serviceHealth(s, live.problem.value.get(`service/${s.id}`))
 export const healthOfNode = (n: Node) => nodeHealth(n, live.problem.value.get(`node/${n.id}`))

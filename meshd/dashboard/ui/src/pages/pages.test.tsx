@@ -54,13 +54,12 @@ test("a service shows its problems and those that affect it, and viewers cannot 
   assert.doesNotMatch(page(), /Silence/)
 })
 
-test("the overview does not say that all is right if problems are silenced or unknown", () => {
+test("the overview does not say that all is right if problems are silenced", () => {
   const p = { about: "cluster", says: "" }
   assert.match(
     show(addProblem(empty(), { ...p, level: "error", silenced: "2030-01-01" }), "").text,
     /1 silenced problem/,
   )
-  assert.match(show(addProblem(empty(), { ...p, level: "note", reason: "incomplete" }), "").text, /No known problems/)
   assert.match(show(addProblem(empty(), { ...p, level: "note" }), "").text, /Everything is all right/)
 })
 

@@ -12,7 +12,6 @@ export interface Policy {
   Restricted?: string[]
   Missing?: { Hostname: string; Reason: string; Error?: string }[]
   Held?: string[]
-  Ignored?: boolean
   Warnings?: string[]
 }
 
@@ -31,8 +30,7 @@ interface Workload {
 
 type Rule = { Rule: string; Implied?: boolean; Problem?: string }
 
-function healthOf(w: Workload, p: Policy): Health {
-  if (p.Ignored) return { level: "error", says: "not in force until all managers have a newer meshd" }
+function healthOf(w: Workload): Health {
   if (w.Acknowledged < w.Nodes) return { level: "warning", says: `confirmed by ${w.Acknowledged} of ${w.Nodes} nodes` }
   if (w.Mode !== "enforce") return { level: "idle", says: `${w.Mode}: the rules refuse nothing` }
   return w.Partial ? { level: "warning", says: "partly in force" } : { level: "ok", says: "in force" }
@@ -62,7 +60,7 @@ export function Rules({ stack, policy: p }: { stack: Stack; policy: Policy }) {
       <ul class="entries">
         {p.Workloads.map(w => (
           <li key={w.ID}>
-            <strong>{w.Name}</strong> · <Status {...healthOf(w, p)} />
+            <strong>{w.Name}</strong> · <Status {...healthOf(w)} />
             <Facts facts={{ "Accepts from": rules(w.From), "Connects to": rules(w.To), "Default of": w.Origin }} />
             <Warnings texts={w.Warnings} />
           </li>

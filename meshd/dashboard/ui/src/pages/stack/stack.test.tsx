@@ -70,7 +70,6 @@ test("rules are in force only if all nodes enforce them", () => {
     textOf(<Rules stack={stack} policy={policy} />),
     /node5 .* shop_api · in force .* shop_db · confirmed by 2 of 3 .* shop_search · audit/,
   )
-  assert.doesNotMatch(textOf(<Rules stack={stack} policy={{ ...policy, Ignored: true }} />), /· in force/)
 })
 
 test("an operation has finished only when it is done", () => {
