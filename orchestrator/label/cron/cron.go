@@ -8,7 +8,8 @@
 //	mesh.schedule.missed       run (default) or skip
 //	mesh.schedule.history      number of past runs that keep their tasks
 //
-// When clocks change for daylight saving time, a local time that does not exist is skipped, and one that occurs twice runs twice.
+// Daylight saving time has the same effect as under Debian's cron. A job at fixed times neither loses nor repeats a run. A job whose
+// minute or hour begins with an asterisk follows the clock.
 package cron
 
 import (
@@ -149,6 +150,9 @@ func parse(key, text, zone string) (cron.Schedule, error) {
 	}
 	if times.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() { // a leap year, so that 29 February occurs
 		return nil, fmt.Errorf("label %s: %q never occurs", key, text)
+	}
+	if calendar, ok := times.(*cron.SpecSchedule); ok && isFixed(spec) {
+		return atFixedTimes(*calendar), nil
 	}
 	return times, nil
 }
