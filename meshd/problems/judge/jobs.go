@@ -4,6 +4,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+
 	"github.com/meshd/meshd/meshd/problems/catalog"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -30,4 +35,11 @@ func (sc *serviceCase) overdueJob() *Finding {
 			"The label %s limits the time of each run", name, label.Timeout)
 	}
 	return f
+}
+
+// hasUnknownResult reports whether a job has given up a task that must not run twice. A node that returns replaces the task's status.
+func (sc *serviceCase) hasUnknownResult(t *store.Task) bool {
+	p := sc.service.Spec.TaskTemplate.RestartPolicy
+	once := tasklife.IsJob(sc.service.Spec.Mode) && p != nil && p.Condition == swarm.RestartPolicyConditionNone
+	return t.Why().Has(reasons.ResultUnknown) || once && tasklife.In(t, tasklife.GivenUp)
 }

@@ -224,6 +224,12 @@ func (sc *serviceCase) emptySlot(s *slot) *Finding {
 		f.Cause, f.Advice = f.Cause+"; the restart policy allows no further attempt", f.Advice+". Then "+again
 	case failed && sc.Passed(s.last.UpdatedAt.Add(maxRecovery)):
 		f = sc.failed(s.last, catalog.TaskFailed, sc.shortfall())
+	case s.next == nil && sc.hasUnknownResult(s.last):
+		f = &Finding{Brief: " has lost a task", Problem: store.Problem{
+			Reason: catalog.TaskFailed, Severity: sc.severity(), Task: s.last.ID,
+			Cause:  " has lost a task with its node. The result is unknown, and the restart policy allows no further attempt",
+			Advice: "check what the task has done, and if necessary " + again,
+		}}
 	case sc.coming > 0, tasklife.IsJob(sc.service.Spec.Mode), sc.service.Hold != nil, sc.heldForVolume(s.last), !sc.Passed(s.last.UpdatedAt.Add(maxRecovery)):
 		return nil
 	default:

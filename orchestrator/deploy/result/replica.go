@@ -106,6 +106,9 @@ func (r replica) completed(o Observation) bool {
 
 // exhausted reports whether the task has ended and gets no successor. The API does not show how many attempts are left.
 func (r replica) exhausted(o Observation) bool {
+	if r.why.Has(reasons.ResultUnknown) {
+		return true
+	}
 	if !ended(r.task) || !tasklife.Before(swarm.TaskStateRunning, r.task.DesiredState) {
 		return false
 	}

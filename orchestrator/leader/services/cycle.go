@@ -109,6 +109,16 @@ func (c *cycle) targetState() swarm.TaskState {
 // runsOnce reports whether label.Once applies.
 func (c *cycle) runsOnce() bool { return order.Once(&c.service.Spec) }
 
+// startsOnce reports whether a task that was told to start is never replaced for the loss of its node. See hook.go.
+func (c *cycle) startsOnce() bool { return c.runsOnce() || c.isJobWithoutRetry() }
+
+// isJobWithoutRetry reports whether the service is a job with the restart condition none. That forbids a retry from level 5 on.
+func (c *cycle) isJobWithoutRetry() bool {
+	p := c.template.RestartPolicy
+	return tasklife.IsJob(c.service.Spec.Mode) && p != nil && p.Condition == swarm.RestartPolicyConditionNone &&
+		c.view.Level() >= store.Capability
+}
+
 // stableIP reports whether a new task takes the addresses of its predecessor.
 func (c *cycle) stableIP() bool {
 	stable, _ := allocator.StableIP(c.service.Spec.Labels) // the API rejects invalid labels

@@ -3,6 +3,8 @@ package services
 import (
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -26,7 +28,7 @@ func (e *evictor) mustReplace(t *store.Task) bool {
 		return false
 	}
 	n := e.nodes[t.NodeID]
-	if e.runsOnce() && t.DesiredState == swarm.TaskStateRunning && placement.Reached(n) {
+	if e.startsOnce() && t.DesiredState == e.targetState() && placement.Reached(n) {
 		return false // it may finish there
 	}
 	if e.data.stays(t) {
@@ -60,6 +62,10 @@ func (e *evictor) movesWithData(t *store.Task) bool {
 func (e *evictor) shutDown(t *store.Task) *store.Task {
 	next := withDesiredState(t, swarm.TaskStateShutdown)
 	next.HeldBy, next.Slept = e.data.heldBy(t), resting(t)
+	if e.isJobWithoutRetry() && t.DesiredState == swarm.TaskStateComplete && !tasklife.Ended(t) && t.NodeID != "" &&
+		!placement.Reached(e.nodes[t.NodeID]) {
+		next.Explain(reasons.ResultUnknown, reasons.ResultUnknownText)
+	}
 	if t.NodeID != "" && e.nodes[t.NodeID] == nil && !tasklife.Ended(t) {
 		// A removed node cannot report the end of the task, and the addresses of the task
 		// must be released.

@@ -19,9 +19,10 @@ import (
 
 // A hook is a task of its service with a template of its own and without a slot. It is prepared in the desired state ready. Until it is
 // told to start, the leader knows that it has not run, and can replace it at once. After that it is never replaced, because a second
-// run can damage data, and a failed deploy cannot. The same holds for the tasks of a service that runs once.
+// run can damage data, and a failed deploy cannot. The same holds for the tasks of a service that runs once, and of a job
+// with the restart condition none.
 
-// hookPatience is how long the node of a hook that may be running can be down before the deploy fails.
+// hookPatience is how long the node of a hook that may be running can be down before the deploy fails. It also applies to such a job.
 const hookPatience = time.Minute
 
 // splitHooks divides the tasks of a service into replicas, hooks and one-off commands.

@@ -79,7 +79,7 @@ func (j *jobRuns) reconcileReplicatedJob(slots []*slot, d *decision) []*slot {
 	running := map[int]bool{}
 	for _, number := range slices.Sorted(maps.Keys(byNumber)) {
 		s := byNumber[number]
-		if len(s.wanted) == 0 || j.completed(s) {
+		if len(s.wanted) == 0 && !(s.stranded && j.isJobWithoutRetry()) || j.completed(s) { // such a task may still work
 			continue
 		}
 		j.reconciler.reconcileSlot(s, true, d)

@@ -1,9 +1,14 @@
 package services
 
 import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -149,20 +154,82 @@ func TestFailingJob(t *testing.T) {
 }
 
 func TestJobSurvivesNodeFailure(t *testing.T) {
-	for name, change := range map[string]func(*swarm.ServiceSpec){"any": nil, "none": neverRestart} {
-		t.Run(name, func(t *testing.T) {
-			runCluster(t, func(cl *testCluster) {
-				cl.nodes(2)
-				cl.jobsHang = true
-				cl.createService(replicatedJob(2, 2), change)
-				cl.advance(time.Second)
-				cl.node("n1", down)
-				cl.advance(time.Second)
-				cl.expect(2, "working on n2", func(t *store.Task) bool { return working(t) && t.NodeID == "n2" })
-				cl.jobsHang = false
-				cl.advance(time.Second)
-				cl.expect(2, "complete", completed)
-			})
+	runCluster(t, func(cl *testCluster) {
+		cl.nodes(2)
+		cl.jobsHang = true
+		cl.createService(replicatedJob(2, 2), nil)
+		cl.advance(time.Second)
+		cl.node("n1", down)
+		cl.advance(time.Second)
+		cl.expect(2, "working on n2", func(t *store.Task) bool { return working(t) && t.NodeID == "n2" })
+		cl.jobsHang = false
+		cl.advance(time.Second)
+		cl.expect(2, "complete", completed)
+	})
+}
+
+func TestJobWithoutRetryWaitsForItsNode(t *testing.T) {
+	for away, want := range map[time.Duration]int{hookPatience / 2: 1, 2 * hookPatience: 0} {
+		runCluster(t, func(cl *testCluster) {
+			cl.nodes(2)
+			cl.jobsHang = true
+			cl.createService(replicatedJob(1, 1), neverRestart)
+			cl.advance(time.Second)
+			node := cl.tasks(all)[0].NodeID
+			cl.node(node, down)
+			cl.advance(away)
+			cl.expect(1-want, "with an unknown result", func(t *store.Task) bool { return t.Why().Has(reasons.ResultUnknown) })
+			cl.node(node, up)
+			cl.jobsHang = false
+			cl.advance(5 * time.Second)
+			cl.expect(want, "complete", completed)
+			cl.expect(1, "in total", all)
+		})
+	}
+}
+
+func TestJobWithoutRetryLeavesANodeBeforeItsStart(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.nodes(2)
+		cl.unprepared = swarm.TaskStatePreparing
+		cl.createService(replicatedJob(1, 1), neverRestart)
+		cl.advance(time.Second)
+		cl.node(cl.tasks(all)[0].NodeID, down)
+		cl.unprepared = ""
+		cl.advance(5 * time.Second)
+		cl.expect(1, "complete", completed)
+	})
+}
+
+// A node may start a task as soon as its desired state says so, whatever the leader learns of that.
+func TestJobWithoutRetryStartsEachSlotOnce(t *testing.T) {
+	faults := []func(*store.Node){down, down, up, up, drain, func(n *store.Node) { n.Spec.Availability = swarm.NodeAvailabilityActive }}
+	for seed := range uint64(100) {
+		runCluster(t, func(cl *testCluster) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			cl.nodes(3)
+			mode := []swarm.ServiceMode{replicatedJob(4, 2), globalJob()}[seed%2]
+			cl.createService(mode, neverRestart)
+			told := map[string]string{}
+			for range 30 {
+				cl.jobsHang = random.IntN(4) > 0
+				cl.node(fmt.Sprint("n", 1+random.IntN(3)), faults[random.IntN(len(faults))])
+				tick := []time.Duration{50 * time.Millisecond, preparePoll, 10 * time.Second}[random.IntN(3)]
+				for range 1 + random.IntN(8) {
+					cl.advanceInSteps(tick, tick)
+					for _, task := range cl.tasks(func(t *store.Task) bool { return t.DesiredState == swarm.TaskStateComplete && tasklife.Placed(t) }) {
+						slot := fmt.Sprint(task.Slot)
+						if mode.GlobalJob != nil {
+							slot = task.NodeID
+						}
+						told[slot] = cmp.Or(told[slot], task.ID)
+						if told[slot] != task.ID {
+							t.Errorf("seed %d: slot %s has started a second task", seed, slot)
+							return
+						}
+					}
+				}
+			}
 		})
 	}
 }

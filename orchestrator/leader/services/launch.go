@@ -57,7 +57,7 @@ func (l *launcher) newTask(s *slot) *store.Task {
 		t.Follows = last.Order().Add(time.Nanosecond)
 	}
 	t.DesiredState = l.targetState()
-	if t.Dormant = l.service.Asleep(); t.Dormant || l.runsOnce() { // see sleep.go and hook.go
+	if t.Dormant = l.service.Asleep(); t.Dormant || l.startsOnce() { // see sleep.go and hook.go
 		t.DesiredState = swarm.TaskStateReady
 	}
 	if s.stranded && l.stableIP() {
@@ -125,7 +125,7 @@ func (l *launcher) promoteReady(slots []*slot, d *decision) {
 			if t.DesiredState != swarm.TaskStateReady || tasklife.In(t, tasklife.Standby) || s.incumbent != nil || s.changing || l.data.bars(t, d) {
 				continue
 			}
-			if l.runsOnce() && tasklife.Before(t.Status.State, swarm.TaskStateReady) {
+			if l.startsOnce() && tasklife.Before(t.Status.State, swarm.TaskStateReady) {
 				if tasklife.Placed(t) {
 					d.wake(l.now.Add(preparePoll))
 				}

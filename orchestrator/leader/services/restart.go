@@ -81,10 +81,10 @@ func (r *restarts) mayRestart(t *store.Task) bool {
 	switch {
 	case tasklife.IsJob(r.service.Spec.Mode) && t.Status.State == swarm.TaskStateComplete:
 		return false
-	case r.data.heldBy(t) != "" && !r.runsOnce(), resting(t):
+	case r.data.heldBy(t) != "" && !r.startsOnce(), resting(t):
 		return true
 	case p.condition == swarm.RestartPolicyConditionNone && !endedByItself(t):
-		return tasklife.IsJob(r.service.Spec.Mode) // a lost node does not count as a failure of the job
+		return tasklife.IsJob(r.service.Spec.Mode) && !r.isJobWithoutRetry()
 	case p.condition == swarm.RestartPolicyConditionNone:
 		return false
 	case p.condition == swarm.RestartPolicyConditionOnFailure && t.Status.State == swarm.TaskStateComplete:

@@ -107,7 +107,7 @@ func (j *jobRuns) runInProgress(slots []*slot) bool {
 	if j.awaitsFirstRun() {
 		return false
 	}
-	ended := func(s *slot) bool { return j.completed(s) || j.reconciler.restarts.finished(s) }
+	ended := func(s *slot) bool { return j.completed(s) || j.reconciler.restarts.finished(s) && !s.stranded }
 	if j.service.Spec.Mode.GlobalJob != nil {
 		byNode := j.slotsByNode(slots)
 		return slices.ContainsFunc(slices.Collect(maps.Keys(byNode)), func(id string) bool {

@@ -161,7 +161,8 @@ func (r *reconciler) actionFor(t *store.Task, s *slot, kept []*store.Task) actio
 		return stopTask
 	case s.moving && t == s.incumbent:
 		return moveTask
-	case r.handovers.superfluous(s, t), r.runsOnce() && t.DesiredState == swarm.TaskStateReady && !tasklife.Ended(t) && r.evictor.mustReplace(t):
+	case r.handovers.superfluous(s, t),
+		r.startsOnce() && t.DesiredState == swarm.TaskStateReady && !tasklife.Ended(t) && r.evictor.mustReplace(t):
 		return withdrawTask
 	case !placement.Reached(r.nodes[t.NodeID]) && r.evictor.mayContinue(t) && s.incumbent == nil:
 		return strandTask

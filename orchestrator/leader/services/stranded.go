@@ -20,6 +20,7 @@ import (
 //	a successor starts                    the stranded task is shut down
 //	the node returns                      the successors are withdrawn, and the task continues
 //	the node is drained or removed        the stranded task is shut down
+//	a job without retries waits too long  the stranded task is shut down, and its result is unknown
 //
 // A task that would lose its neighbours on a node without meshd gets no successor (package absence).
 //
@@ -43,7 +44,9 @@ func (e *evictor) mayContinue(t *store.Task) bool {
 	if e.data.heldBy(t) != "" {
 		return false
 	}
-	return tasklife.Started(t) && !tasklife.Ended(t) && !tasklife.In(t, tasklife.Rebalancing) &&
+	// The node may have started a task without having reported that.
+	started := tasklife.Started(t) || e.isJobWithoutRetry() && t.DesiredState == swarm.TaskStateComplete
+	return started && !tasklife.Ended(t) && !tasklife.In(t, tasklife.Rebalancing) &&
 		e.allows(t.SpecVersion, n) && (e.isCurrent(t) || !tasklife.IsJob(e.service.Spec.Mode))
 }
 
@@ -115,6 +118,7 @@ func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decisi
 		return append(s.withdraw(newer), e.resume(s, t, d)...)
 	case returned: // newer tasks are now those of an update
 		return e.resume(s, t, d)
+	case e.givesUpJob(t, d):
 	case e.isNeededPrimary(t), !slices.ContainsFunc(s.wanted, isPlacedStandby):
 		s.stranded = true
 		if e.nodes[t.NodeID].LacksOnlyDaemon() {
@@ -126,6 +130,19 @@ func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decisi
 		return nil
 	}
 	return []*store.Task{e.shutDown(t)}
+}
+
+// givesUpJob reports whether a stranded task that gets no successor has waited long enough for its node. If the node lacks only its meshd,
+// the task may take any time.
+func (e *evictor) givesUpJob(t *store.Task, d *decision) bool {
+	if !e.isJobWithoutRetry() || e.nodes[t.NodeID].LacksOnlyDaemon() {
+		return false
+	}
+	end := t.UpdatedAt.Add(hookPatience)
+	if end.After(e.now) {
+		d.wake(end)
+	}
+	return !end.After(e.now)
 }
 
 func isPlacedStandby(t *store.Task) bool {

@@ -37,6 +37,7 @@ const (
 	AwaitsTrial                      // the first replica has yet to show whether it is a database server
 	Unchecked                        // it accepts clients too early after a wake, and has no health check
 	Remark                           // only the API adds this text to a task that has no error
+	ResultUnknown                    // it must not run twice, and its node has not returned
 
 	// InMessage are told by the Message of a status, and all others by its Err.
 	InMessage = NeedsStopFirst | ServesUnhealthy | Unmounted | Sleeping

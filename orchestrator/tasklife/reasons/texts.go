@@ -12,6 +12,9 @@ import (
 // Beginnings of errors that are no failures.
 const UncheckedText, AwakeText, SurplusText = "needs a health check: ", "awake: ", "scaled down: "
 
+// ResultUnknownText is the error of a task with ResultUnknown.
+const ResultUnknownText = "the result is unknown, because its node has not returned"
+
 // RolledBackText precedes the cause in the message of a rollback that a failure has begun, once it is complete.
 const RolledBackText = "rollback completed: "
 
@@ -60,6 +63,7 @@ var beginnings, parts = []wording{
 	{"waiting for task ", AwaitsStop}, {"a second server would corrupt the data", SecondServer}, {"waiting for the lease", AwaitsLease},
 	{"starting container failed", StartFailed}, {"unhealthy, and left running", NeverHealthy}, {"stays awake: ", StaysAwake},
 	{"no suitable node (volume ", VolumeAway}, {UncheckedText, Unchecked}, {AwakeText, Remark}, {SurplusText, Remark},
+	{ResultUnknownText, ResultUnknown},
 }, []wording{
 	{"has not stopped yet", AwaitsStop}, {"have not exited yet", AwaitsStop}, {"out of memory", OutOfMemory},
 	{"failed while it first filled ", FirstStart}, {"disk full on ", DiskFull},
