@@ -31,6 +31,7 @@ func (m *Membership) Leave(ctx context.Context, force bool) error {
 		used = n.Record().Ports(n.Ports())
 	}
 	awaitClosed := machine.WatchTunnels(used.DataPath, used.WireGuard, used.WireGuard+1)
+	only := m.wasOnlyManager(n)
 	if n == nil { // the state on disk is locked or could not be resumed
 		if err := m.mayErase(failure); err != nil && !force {
 			return err
@@ -39,6 +40,11 @@ func (m *Membership) Leave(ctx context.Context, force bool) error {
 			return err
 		}
 		m.reportLeaving(ctx, failure)
+		if only && !errors.Is(failure, rpc.ErrClone) { // the original has the state too
+			if err := m.setAside(); err != nil {
+				return err
+			}
+		}
 		m.cfg.Dataplane.Leave()
 		defer awaitClosed(ctx)
 		return errors.Join(m.cfg.Engine.RemoveAll(ctx), m.forget())
@@ -50,6 +56,12 @@ func (m *Membership) Leave(ctx context.Context, force bool) error {
 		return err
 	}
 	handOver(ctx, n)
+	if only {
+		n.Stop()
+		if err := m.setAside(); err != nil {
+			return errors.Join(err, m.reopen(n))
+		}
+	}
 	if err := m.drop(n); err != nil {
 		return err
 	}

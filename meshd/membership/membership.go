@@ -80,6 +80,8 @@ type Membership struct {
 	warnUntil time.Time
 	// roleChanged is when node ended to restart in another role, or zero.
 	roleChanged time.Time
+	// left has the states of former swarms that are set aside.
+	left []leftState
 }
 
 // New returns a Membership whose nodes end with ctx. Nothing runs before Resume.
@@ -95,6 +97,9 @@ func New(ctx context.Context, cfg Config) *Membership {
 // Close stops the node. Its containers keep running.
 func (m *Membership) Close() {
 	m.releaseClone()
+	for _, l := range m.leftStates() {
+		l.timer.Stop()
+	}
 	if n := m.Node(); n != nil {
 		n.Stop()
 	}
@@ -191,7 +196,7 @@ func (m *Membership) Status() api.Status {
 	switch {
 	case n != nil:
 		s := m.status(n)
-		s.Warnings = m.recentWarnings()
+		s.Warnings = append(m.leftWarnings(), m.recentWarnings()...)
 		return s
 	case errors.Is(failure, certs.ErrLocked):
 		return api.Status{State: swarm.LocalNodeStateLocked}
@@ -200,7 +205,7 @@ func (m *Membership) Status() api.Status {
 	case !m.lock.triedToResume():
 		return api.Status{State: swarm.LocalNodeStatePending}
 	}
-	return api.Status{State: swarm.LocalNodeStateInactive}
+	return api.Status{State: swarm.LocalNodeStateInactive, Warnings: m.leftWarnings()}
 }
 
 // roleChangeTime is how long a node stays active while it restarts in another role, as Docker's do. After that it is stuck, and pending.

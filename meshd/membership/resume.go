@@ -26,6 +26,7 @@ const minResumePause, maxResumePause = time.Second, 30 * time.Second
 // Resume makes the first attempt to resume the membership on disk. Pass its error to Run, which tries again.
 func (m *Membership) Resume() error {
 	defer close(m.lock.resumed)
+	m.findLeft()
 	return m.tryResume()
 }
 

@@ -32,7 +32,7 @@ type Status struct {
 	Managers []swarm.Peer
 	// Error is the reason if State is "error", or a problem of an active node.
 	Error string
-	// Warnings are about a node that has just created or joined a swarm.
+	// Warnings are about a node that has just created or joined a swarm, or keeps the state of one that it has left.
 	Warnings []string
 }
 
@@ -43,7 +43,7 @@ type Node interface {
 	Init(ctx context.Context, r swarm.InitRequest) (string, error)
 	// Join joins the swarm of the managers at r.RemoteAddrs. It returns when the node is active.
 	Join(ctx context.Context, r swarm.JoinRequest) error
-	// Leave ends the membership and deletes all state of the swarm.
+	// Leave ends the membership and deletes all state of the swarm. The only manager sets it aside for a week.
 	Leave(ctx context.Context, force bool) error
 	// Attach allocates addresses on networks of the swarm to a container that is not a task.
 	Attach(ctx context.Context, r protocol.AttachRequest) (agent.AttachmentPlan, error)
