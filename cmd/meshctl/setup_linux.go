@@ -54,10 +54,10 @@ func setupCommand(dockerCLI command.Cli) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "Only show what would change")
-	cmd.Flags().BoolVarP(&o.Yes, "yes", "y", false, "Do not ask for a confirmation")
+	cmd.Flags().BoolVarP(&o.Yes, "yes", "y", false, "Do not ask, and accept the defaults")
 	cmd.Flags().BoolVar(&undo, "undo", false, "Restore what was there before; with --docker-socket only the engine's socket")
 	cmd.Flags().BoolVar(&o.DockerSocket, "docker-socket", false,
-		"Serve meshd's API at /var/run/docker.sock, so that all programs use it; at a terminal, setup offers this")
+		"Serve meshd's API at /var/run/docker.sock, so that all programs use it; setup offers this, and --yes accepts it")
 	cmd.Flags().BoolVar(&o.BesideSwarm, "beside-swarm", false, "Let meshd work beside the Docker swarm that this machine is in, on other ports")
 	cmd.Flags().StringSliceVar(&join.RemoteAddrs, "join", nil, "Join the swarm of the manager at this `address` afterwards; needs --token")
 	cmd.Flags().StringVar(&join.JoinToken, "token", "", "Join `token` of that swarm, or \"-\" to read it from standard input")

@@ -20,7 +20,7 @@
       throttle: 1
 
     - name: Set the machine up
-      ansible.builtin.command: meshctl setup --yes --docker-socket
+      ansible.builtin.command: meshctl setup --yes
       register: prepared
       changed_when: "'Nothing to change' not in prepared.stdout"
 

@@ -71,10 +71,11 @@ func Setup(ctx context.Context, dockerCLI command.Cli, s setup.Setup, o Options)
 	return s.Apply(ctx, steps)
 }
 
-// chooseSocket reports whether meshd gets Docker's socket. Only a person is asked, so that existing scripts change nothing.
+// chooseSocket reports whether meshd gets Docker's socket. Yes accepts the default of the question.
 func (o Options) chooseSocket(dockerCLI command.Cli, m setup.Machine) (bool, error) {
 	offers := !o.SocketChosen && !o.Yes && !o.DryRun && dockerCLI.In().IsTerminal()
-	if m.MovedSocket || !offers && !o.DockerSocket {
+	wanted := o.DockerSocket || o.Yes && !o.SocketChosen
+	if m.MovedSocket || !offers && !wanted {
 		return false, nil
 	}
 	out := dockerCLI.Out()

@@ -50,9 +50,6 @@ func Add(ctx context.Context, dockerCLI command.Cli, hosts []string, o AddOption
 	if o.BesideSwarm && !slices.Contains(join, besideSwarm) {
 		join = append(join, besideSwarm)
 	}
-	if meshapi.HasDockerSocket(ctx, dockerCLI.Client()) {
-		join = append(join, "--docker-socket")
-	}
 	file, err := readPackage(ctx, o.Package)
 	if err != nil {
 		return err

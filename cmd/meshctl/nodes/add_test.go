@@ -15,7 +15,6 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/context/docker"
 	"github.com/moby/moby/api/types/swarm"
-	"github.com/moby/moby/api/types/system"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
@@ -112,11 +111,6 @@ func (c fakeCLI) DockerEndpoint() (e docker.Endpoint) {
 
 func (f *fakeSwarm) Dialer() func(context.Context) (net.Conn, error) { return f.dial }
 
-func (f *fakeSwarm) ServerVersion(context.Context, client.ServerVersionOptions) (r client.ServerVersionResult, _ error) {
-	r.Components = []system.ComponentVersion{{Name: report.Component, Details: map[string]string{report.DockerSocket: "true"}}}
-	return r, nil
-}
-
 func (f *fakeSwarm) Info(context.Context, client.InfoOptions) (r client.SystemInfoResult, _ error) {
 	r.Info.Swarm = swarm.Info{NodeID: f.nodes[0].ID, RemoteManagers: []swarm.Peer{{NodeID: f.nodes[0].ID, Addr: "192.0.2.1:2377"}}}
 	return r, nil
@@ -155,7 +149,7 @@ root@192.0.2.4) echo 'Please login as the user "admin"'; exit ;;`)
 	o := AddOptions{Package: m.write("new.deb", "content")}
 	wantError(t, Add(t.Context(), cli, []string{good, "admin@"}, o), "invalid host")
 	wantError(t, Add(t.Context(), cli, []string{"192.0.2.3", good, "root@192.0.2.4"}, o), "ssh 192.0.2.3: Permission denied (publickey).\n", "Please login as")
-	m.want("log", "newid dpkg content\nsetup --yes --token - --join 192.0.2.1:2377 --docker-socket <>\n")
+	m.want("log", "newid dpkg content\nsetup --yes --token - --join 192.0.2.1:2377 <>\n")
 	m.want("allowed", "address=192.0.2.2&address=192.0.2.99")
 	m.want("proven", "yes")
 	if n := cli.api.nodes[1:]; len(n) != 1 || n[0].ID != "newid" || n[0].Spec.Labels[label.SSH] != good {

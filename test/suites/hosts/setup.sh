@@ -28,7 +28,7 @@ has_socket() { m "$1" docker ps && [ "$(m "$1" docker info --format '{{.Swarm.Lo
 closed() { ! answers "$1"; }
 names_the_remedy() { # a machine that the manager's firewall does not know
 	local said
-	! said=$(m 3 meshctl "$@" --yes 2>&1) && grep 'meshctl node allow 10.0.0.3' <<<"$said" || { echo "$said"; return 1; }
+	! said=$(m 3 meshctl "$@" --yes --docker-socket=false 2>&1) && grep 'meshctl node allow 10.0.0.3' <<<"$said" || { echo "$said"; return 1; }
 }
 connects() { "${@:2}" timeout 2 bash -c ">/dev/tcp/10.0.0.1/$1"; }
 closed_to_strangers() { ! connects 2377 ip netns exec "$lab" && ! connects 7946 ip netns exec "$lab" && connects 2377 m 2 && connects 7946 m 3; }
@@ -68,7 +68,7 @@ check "install the package on machine 3" install_package 3
 check "it cannot join unless the manager allows it" names_the_remedy ${line#meshctl }
 follow 1 docs/install.md#without-ssh
 # shellcheck disable=SC2086 # words
-check "run the line that init printed there" m 3 $line --yes
+check "run the line that init printed there" m 3 $line --yes --docker-socket=false
 check "create a service" m 1 meshctl service create -d -q --no-resolve-image --name web --mode global -p 8080:8080 meshd/sample:latest
 for i in 1 2 3; do check "it responds at machine $i" within answers "$i"; done
 echo "      $((SECONDS - began)) s from the package to responses from three nodes"
@@ -128,7 +128,7 @@ test/suites/hosts/machines.sh reboot "$lab" 2
 check "docker works after a reboot" within has_socket 2
 check "the service responds there" within answers 2
 
-check "a script has left the socket of machine 3 alone" mentions 'setup --docker-socket' m 3 meshctl doctor
+check "the flag has left the socket of machine 3 alone" mentions 'setup --docker-socket' m 3 meshctl doctor
 user=$(m 3 docker run -d --name panel -v /var/run/docker.sock:/var/run/docker.sock meshd/sample:latest)
 follow 3 docs/install.md#use-docker-and-meshctl-2
 check "the setup has named a container with the old socket" m 3 grep 'restart them: panel' /root/said
@@ -149,6 +149,7 @@ check "set it up" m 4 meshctl setup --yes
 follow 4 docs/backups.md#restore
 for i in 2 3; do follow "$i" docs/backups.md#restore-2; done
 for i in 2 3 4; do check "the service responds at machine $i" within answers "$i"; done
+check "--yes has given meshd the socket of machine 4" within has_socket 4
 check "the other nodes are back" within has_ready_nodes 3
 
 follow 3 docs/operations.md#remove-a-node
