@@ -224,8 +224,12 @@ func (c *Client) send(ctx context.Context, addr, path string, body io.Reader) (i
 		return resp.Body, nil
 	}
 	defer resp.Body.Close()
+	reply, err := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody))
+	if err != nil {
+		return nil, c.connError(ctx, addr, err)
+	}
 	var f errorReply
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxErrorBody)).Decode(&f); err != nil {
+	if err := json.Unmarshal(reply, &f); err != nil {
 		return nil, fmt.Errorf("rpc: %s returned %s", addr, resp.Status)
 	}
 	return nil, f.toError()
