@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/certs"
+
 	"github.com/containerd/errdefs"
 	"github.com/hashicorp/raft"
 
@@ -272,6 +274,10 @@ func (n *Node) callLeader(ctx context.Context, path string, in, out any) error {
 	<-done
 	if err != nil && errors.Is(context.Cause(ctx), errLeaderChanged) {
 		return rpc.Errorf(errdefs.ErrUnavailable, "the leader changed during the request")
+	}
+	// This manager or the leader has just been demoted. That says nothing about the rights of the user who waits for the result.
+	if errdefs.IsPermissionDenied(err) && !errors.Is(err, certs.ErrBlocked) {
+		return rpc.Errorf(rpc.ErrTryAnother, "%v", err)
 	}
 	return err
 }
