@@ -97,7 +97,12 @@ func TestUpgradeTooOldWorker(t *testing.T) {
 	c.running("node1", "web", 1)
 	containers := c.containers([]string{"node2"})
 	c.start("node1", c.next)
-	c.showsOn("node2", "info --format {{.Swarm.Error}}", "too old")
+	c.eventually("the worker logs the refusal", func() error {
+		if log := c.must("meshctl", "lab", "logs", "--name", c.name, "node2"); !strings.Contains(log, "too old") {
+			return fmt.Errorf("its log is %s", log)
+		}
+		return nil
+	})
 	c.eventually("a problem names the worker", func() error {
 		if all := fmt.Sprint(c.openProblems()); !strings.Contains(all, "node2") || !strings.Contains(all, "too old") {
 			return fmt.Errorf("the problems are %s", all)

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,8 +9,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
@@ -60,24 +57,15 @@ func upEarlier(t *testing.T, purpose, commit string, args ...string) *upgraded {
 	return c
 }
 
-// upgradeStopped shuts all these nodes down, boots them with the present version, and waits for the newest level.
+// upgradeStopped stops meshd on all these nodes, reboots them with the present version, and waits for the newest level.
 func (c *upgraded) upgradeStopped(nodes ...string) {
 	c.t.Helper()
-	l := c.lab()
-	together := func(step func(context.Context, string) error) {
-		var all errgroup.Group
-		for _, node := range nodes {
-			all.Go(func() error { return step(c.t.Context(), node) })
-		}
-		if err := all.Wait(); err != nil {
-			c.t.Fatal(err)
-		}
-	}
-	together(l.Stop)
 	for _, node := range nodes {
+		c.signal(node, lab.Meshd, syscall.SIGTERM)
 		c.replace(node, c.next)
 	}
-	together(l.Start)
+	c.must(append([]string{"meshctl", "lab", "kill", "--name", c.name}, nodes...)...)
+	c.must(append([]string{"meshctl", "lab", "start", "--name", c.name}, nodes...)...)
 	for _, node := range nodes {
 		c.shows("node inspect "+node, newestCapability)
 	}

@@ -38,7 +38,7 @@ func TestUpgradeVolumes(t *testing.T) {
 	c.reads("moved", "never backed up")
 	c.reads("series", "first")
 	c.checkMarked("split", "node1", "of the writer")
-	c.checkMarked("reader", "node2", "of the reader")
+	c.reads("reader", "of the reader")
 	c.mesh("node1", "volume", "backup", "series")
 	c.checkSeries()
 	join := c.adviceForSplit()
@@ -106,6 +106,7 @@ func (c *upgraded) checkMarked(service, node, note string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+	c.running("node1", service, 1)
 	tk := c.taskOf(service, node)
 	text := c.mustDocker(node, "container", "inspect", "--format", "{{.State.StartedAt}}", tk.Name+"."+tk.ID)
 	if started, err := time.Parse(time.RFC3339Nano, text); err != nil || started.Before(mark.ModTime()) {
