@@ -208,7 +208,8 @@ func (e *Examiner) tryPublished(ctx context.Context, n *node.Node, t *doctor.Tri
 	callers := e.callers(n, word)
 	var only []netip.Addr
 	if e.cfg.PublishOn != "" {
-		if only = publishedAt(e.cfg.Dataplane.Snapshot().Desired.IPVS, port); len(only) == 0 {
+		only = publishedAt(e.cfg.Dataplane.Snapshot().Desired.IPVS, port)
+		if len(only) == 0 {
 			t.Published = netip.AddrPort{}
 			return
 		}

@@ -92,7 +92,8 @@ func openDisk(cfg Config, logger hclog.Logger, stop <-chan struct{}) (*disk, err
 		return nil, errors.Join(fmt.Errorf("consensus: open snapshots: %w", err), d.Close())
 	}
 	d.snapshots = &sealedSnapshots{files: files, dir: filepath.Join(dir, "snapshots"), disk: d, writing: newMutex()}
-	if err = checkSnapshots(d.snapshots.dir, d.snapshots); err == nil {
+	err = checkSnapshots(d.snapshots.dir, d.snapshots)
+	if err == nil {
 		err = d.checkLog()
 	}
 	if err == nil {

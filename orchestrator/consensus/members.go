@@ -204,7 +204,8 @@ func (n *Node) without(ctx context.Context, id string) Rest {
 		out.Silent = append(out.Silent, n.cfg.NodeID)
 	}
 	probe := func(ctx context.Context, m Member) (p progressReply, err error) {
-		if err = n.probe(ctx, m.ID, m.Addr); err == nil {
+		err = n.probe(ctx, m.ID, m.Addr)
+		if err == nil {
 			_ = n.cfg.Client.Call(ctx, m.Addr, pathProgress, nil, &p) // it refuses a manager that was demoted
 		}
 		return p, err

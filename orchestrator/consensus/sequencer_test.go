@@ -97,7 +97,8 @@ func TestPlaceIsReleasedOrExpires(t *testing.T) {
 				noError(t, store.Transact(ctx(t), lead.store, lead, number)) // the follower learns of it a little later
 				attempts := 0
 				noError(t, store.Transact(ctx(t), follower.store, follower, func(tx *store.Tx) error {
-					if attempts++; attempts == 1 {
+					attempts++
+					if attempts == 1 {
 						return number(tx)
 					}
 					if gone {

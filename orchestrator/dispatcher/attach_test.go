@@ -318,7 +318,8 @@ func TestAttachToNodeLocalNetwork(t *testing.T) {
 	if left := w.attachments("n1"); len(left) != 0 {
 		t.Errorf("%d attachments are stored", len(left))
 	}
-	if reply, err = d.attach(ctx, "n1", to("lan", "att")); err != nil || len(reply.Local) != 1 || len(reply.Networks) != 2 || reply.Networks[1].ID != "att" {
+	reply, err = d.attach(ctx, "n1", to("lan", "att"))
+	if err != nil || len(reply.Local) != 1 || len(reply.Networks) != 2 || reply.Networks[1].ID != "att" {
 		t.Errorf("together with an overlay network: %+v, %v", reply, err)
 	}
 }

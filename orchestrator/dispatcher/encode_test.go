@@ -149,14 +149,16 @@ func TestLargeFilesAreSent(t *testing.T) {
 	var set []protocol.Assignment
 	files, apart := protocol.Files{}, 0
 	err := n.session(protocol.SessionRequest{}, func(m protocol.Message) bool {
-		if files.Receive(m); m.File != nil {
+		files.Receive(m)
+		if m.File != nil {
 			apart += len(m.File.Data)
 		} else if m.Tasks != nil {
 			set = m.Tasks.Set
 		}
 		return m.Tasks == nil
 	})
-	if err = errors.Join(err, protocol.Complete(set)); err != nil || apart != wantApart || len(set) != 4 || len(files) > 0 {
+	err = errors.Join(err, protocol.Complete(set))
+	if err != nil || apart != wantApart || len(set) != 4 || len(files) > 0 {
 		t.Fatalf("%d of 4 tasks, %d of %d bytes in messages of their own, %d files left: %v", len(set), apart, wantApart, len(files), err)
 	}
 	for _, a := range set {

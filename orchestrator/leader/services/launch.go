@@ -57,7 +57,8 @@ func (l *launcher) newTask(s *slot) *store.Task {
 		t.Follows = last.Order().Add(time.Nanosecond)
 	}
 	t.DesiredState = l.targetState()
-	if t.Dormant = l.service.Asleep(); t.Dormant || l.startsOnce() { // see sleep.go and hook.go
+	t.Dormant = l.service.Asleep()
+	if t.Dormant || l.startsOnce() { // see sleep.go and hook.go
 		t.DesiredState = swarm.TaskStateReady
 	}
 	if s.stranded && l.stableIP() {

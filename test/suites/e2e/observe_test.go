@@ -238,7 +238,8 @@ func testRepairsAreSeen(t *testing.T, c *cluster) {
 	}
 	testBalancerIsRepaired(t, c)
 	said, _ := c.lab().Said("node2", time.Time{})
-	if said = slices.DeleteFunc(said, func(line string) bool { return !repairs.IsRepair(line) }); len(said) < 2 {
+	said = slices.DeleteFunc(said, func(line string) bool { return !repairs.IsRepair(line) })
+	if len(said) < 2 {
 		t.Errorf("package repairs recognises only %q, want the repairs of the overlay and of the load balancer", said)
 	}
 	c.eventually("there are no differences after the repairs", func() error {

@@ -141,7 +141,8 @@ func (d releaseDrill) checkLeader(meshd, name string) {
 	for {
 		var leader string
 		d.eventually("there is a leader", func() error {
-			if leader = d.leader("node1"); leader == "" {
+			leader = d.leader("node1")
+			if leader == "" {
 				return errors.New("there is none")
 			}
 			return nil

@@ -125,7 +125,8 @@ func members(t types.Type) []types.Object {
 	}
 	if s, ok := t.Underlying().(*types.Struct); ok {
 		for f := range s.Fields() {
-			if byName[f.Name()] = f; f.Embedded() {
+			byName[f.Name()] = f
+			if f.Embedded() {
 				for _, m := range members(f.Type()) {
 					byName[m.Name()] = cmp.Or(byName[m.Name()], m)
 				}
