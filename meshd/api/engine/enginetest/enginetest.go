@@ -159,11 +159,11 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/containers/c1/json":
 		fmt.Fprint(w, `{"Id":"c1","Config":{"Labels":{"x":"\"NetworkID\":\"localingressid\""}},"NetworkSettings":{"Networks":{"ingress":{"NetworkID":"localingressid"}}}}`)
 	case path == "/exec/ended/start":
-		if conn := e.upgrade(w); conn != nil {
+		if conn := e.upgrade(w, r); conn != nil {
 			_ = conn.Close()
 		}
 	case strings.HasPrefix(path, "/exec/"):
-		e.hijack(w)
+		e.hijack(w, r)
 	case path == "/containers/create", path == "/volumes/create", strings.HasPrefix(path, "/echo/"), strings.HasPrefix(path, "/networks/"):
 		body, _ := io.ReadAll(r.Body)
 		e.mu.Lock()

@@ -62,8 +62,8 @@ func (e *Engine) stream(w http.ResponseWriter, r *http.Request) {
 
 // hijack acts as a process that a client runs with exec. It reads its input until the client closes its half of the
 // connection, and writes the input in upper case.
-func (e *Engine) hijack(w http.ResponseWriter) {
-	conn := e.upgrade(w)
+func (e *Engine) hijack(w http.ResponseWriter, r *http.Request) {
+	conn := e.upgrade(w, r)
 	if conn == nil {
 		return
 	}
@@ -72,8 +72,9 @@ func (e *Engine) hijack(w http.ResponseWriter) {
 	_, _ = io.WriteString(conn, strings.ToUpper(string(in)))
 }
 
-// upgrade upgrades the connection as exec does, and writes a first line.
-func (e *Engine) upgrade(w http.ResponseWriter) net.Conn {
+// upgrade reads the request and upgrades the connection as exec does, and writes a first line.
+func (e *Engine) upgrade(w http.ResponseWriter, r *http.Request) net.Conn {
+	_, _ = io.Copy(io.Discard, r.Body) // otherwise a body that arrives after the headers would count as input
 	conn, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return nil
