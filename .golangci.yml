@@ -56,6 +56,9 @@ linters:
     # Closing and removing on the way out, and printing: nobody could do anything about the error.
     presets: [std-error-handling]
     rules:
+      # Unlike those of net/http, this Transport shares one dial among its requests, and this Server takes single connections.
+      - text: 'SA1019: .*http2\.'
+        linters: [staticcheck]
       # A test asserts what it is about; what fails beside that shows there.
       - path: _test\.go$
         linters: [errcheck, errorlint, exhaustive, unparam]

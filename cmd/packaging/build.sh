@@ -7,13 +7,13 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 dist=$(realpath -m "${DIST:-dist}")
-tree=$PWD formats=(deb rpm) nfpm_version=v2.48.0
+tree=$PWD formats=(deb rpm) nfpm_version=v2.49.2
 nfpm=$tree/build/nfpm/$nfpm_version/nfpm
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 # Another version of Go gives other bytes. The go command downloads this one if need be; GOTOOLCHAIN=local takes what is there.
-export GOTOOLCHAIN=${GOTOOLCHAIN:-go1.26.8} CGO_ENABLED=0 GOAMD64=v1 GOARM64=v8.0 LC_ALL=C TZ=UTC
+export GOTOOLCHAIN=${GOTOOLCHAIN:-go1.27.5} CGO_ENABLED=0 GOAMD64=v1 GOARM64=v8.0 LC_ALL=C TZ=UTC
 umask 022
 git rev-parse -q --verify HEAD >/dev/null || { echo "packages: the version comes from git, and this is no git repository" >&2; exit 1; }
 

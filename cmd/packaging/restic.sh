@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the restic that meshd ships, for GOARCH, and writes it with its licence to a directory. It is no dependency of this module.
 set -euo pipefail
-module=github.com/restic/restic version=v0.18.1
+module=github.com/restic/restic version=v0.20.0
 dir=$(realpath -m "${1:?usage: $0 DIRECTORY}")
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

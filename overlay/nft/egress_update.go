@@ -110,7 +110,7 @@ func correctSource(c *conntrack.Conn, flow conntrack.Flow, was, want netip.Addr)
 	if err := table.DeleteFlow(c, &flow); err != nil || has != was || want != first.IP.SourceAddress || first.Proto.SourcePort == 0 {
 		return err
 	}
-	status := flow.Status.Value & (conntrack.StatusConfirmed | conntrack.StatusSeenReply | conntrack.StatusAssured)
+	status := flow.Status & (conntrack.StatusConfirmed | conntrack.StatusSeenReply | conntrack.StatusAssured)
 	plain := conntrack.NewFlow(first.Proto.Protocol, status, want, first.IP.DestinationAddress, first.Proto.SourcePort, first.Proto.DestinationPort, max(flow.Timeout, 1), 0)
 	if tcp := flow.ProtoInfo.TCP; tcp != nil {
 		plain.ProtoInfo.TCP = &conntrack.ProtoInfoTCP{State: tcp.State, OriginalFlags: table.TCPLiberal, ReplyFlags: table.TCPLiberal}

@@ -1,5 +1,5 @@
 # The lab in one privileged container. It shows the demo, and with a clone mounted it runs make test; see docs/lab.md.
-FROM golang:1.26.8-trixie AS tools
+FROM golang:1.27.5-trixie AS tools
 # By this label, make demo-down finds the images of earlier builds and stages.
 LABEL meshd-lab=""
 COPY test/tools/setup.sh /tmp/

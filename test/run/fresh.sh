@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a command in a clone of HEAD on a minimal Debian 13 that has only git, make, certificates and Go. It shares the kernel, the network and Go's
+# Runs a command in a clone of HEAD on a minimal Debian 13 that has only git, make, certificates, Go and any Node.js. It shares the kernel, the network and Go's
 # caches with this machine. Its mounts and processes end with the command, and its files stay in build/fresh until the next run.
 #
 #	fresh.sh make demo demo-down
@@ -43,6 +43,7 @@ enter() {
 	mount -t tmpfs -o mode=755 tmpfs "$root/run"
 	mount -t tmpfs -o nosuid,nodev tmpfs "$root/tmp" # as Debian 13 does
 	for name in /dev /sys "$GOROOT"; do bind "$name" "$name"; done
+	! command -v node >/dev/null || bind "$(node -p 'path.resolve(process.execPath, "../..")')" /opt/node # for make test-full
 	[ ! -d /lib/modules ] || bind /lib/modules /lib/modules
 	bind "$dir/clone" "$checkout" # Go's cache depends on the path
 	if [ -z "${COLD:-}" ]; then
@@ -52,7 +53,7 @@ enter() {
 	fi
 	cd "$root"
 	pivot_root . mnt
-	export PATH=$GOROOT/bin:/usr/sbin:/usr/bin HOME=/root LANG=C.UTF-8
+	export PATH=$GOROOT/bin:/usr/sbin:/usr/bin:/opt/node/bin HOME=/root LANG=C.UTF-8
 	unset GOROOT TMPDIR LC_ALL MAKEFLAGS MAKELEVEL
 	umount -l /mnt
 	cd "$checkout"

@@ -30,7 +30,6 @@ tests   /usr/share/keyrings/debian-archive-keyring.gpg debian-archive-keyring to
 tests   gcc                  gcc               Go's race detector needs a C compiler
 tests   /usr/include/stdio.h libc6-dev         Go's race detector needs the C library
 browser chromium             chromium          the tests of the dashboard look at its pages
-browser npm                  npm               builds and checks the dashboard's scripts
 vm      qemu-system-x86_64   qemu-system-x86   runs tests on other kernels
 vm      virtiofsd            virtiofsd         shares this machine's files with virtual machines
 vm      modprobe             kmod              finds the modules of other kernels

@@ -1,16 +1,20 @@
 # The programs and images that tests need. None is installed on the machine, and none is a dependency of this module.
 
-.PHONY: tools last-release engine compose-images bin/vm bin/tally
+.PHONY: tools node-is-there last-release engine compose-images bin/vm bin/tally
 TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar apps/databases.tar apps/sql.tar manual/registry manual/internet \
 	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble ntfy/usr/bin/ntfy \
 	proxy/usr/bin/node issuers/node_modules projects/docker-compose projects/store-1.tar projects/store-2.tar wireguard/usr/bin/wg-quick \
 	network/image.tar)
 
 # The machine's packages and their lists come first, since apt changes them for one caller at a time.
-tools: go-is-there ## all that make test-full needs: engines, images, servers and a browser
+tools: go-is-there node-is-there ## all that make test-full needs: engines, images, servers and a browser
 	@test/tools/setup.sh lab internet tests browser
 	@bash -ec '. test/tools/images.sh; need_lists'
 	@$(MAKE) -s -j 4 build bin/tally voting-images guestbook-images $(TOOLS) last-release
+
+# Debian's packages of Node.js are too old for the dashboard's tools.
+node-is-there:
+	@node -e 'process.exit(+(parseInt(process.versions.node) < 26))' 2>/dev/null || { echo "this needs Node.js 26 or later: https://nodejs.org/en/download" >&2; exit 1; }
 
 last-release:
 	@test/tools/build-revision.sh "$$(cat test/last-release)" ./cmd/meshctl >/dev/null
@@ -77,16 +81,14 @@ build/ntfy/usr/bin/ntfy: test/tools/unpack.sh
 	@touch $@
 
 # The servers and clients with which test/suites/proxy compares the HTTP proxy with a direct connection.
-build/proxy/usr/bin/node: test/suites/proxy/programs.sh test/suites/proxy/testdata/package-lock.json test/tools/unpack.sh
+build/proxy/usr/bin/node: test/suites/proxy/programs.sh test/suites/proxy/testdata/package-lock.json test/tools/unpack.sh | node-is-there
 	@echo "unpacking servers and clients of HTTP and gRPC below build/proxy"
-	@test/tools/setup.sh browser # for npm
 	@test/tools/suite.sh bookworm test/suites/proxy/programs.sh build/proxy
 	@touch $@
 
-# oidc-provider, with which test/suites/issuers imitates other issuers. Its version 9 needs Node.js 22.
-build/issuers/node_modules: test/suites/issuers/testdata/package-lock.json
+# oidc-provider, with which test/suites/issuers imitates other issuers.
+build/issuers/node_modules: test/suites/issuers/testdata/package-lock.json | node-is-there
 	@echo "installing oidc-provider below build/issuers"
-	@test/tools/setup.sh browser # for npm
 	@install -D -m 644 -t $(@D) $< $(<D)/package.json
 	@npm ci --prefix $(@D) --ignore-scripts --no-audit --no-fund --silent
 	@touch $@
@@ -100,7 +102,7 @@ build/glewlwyd/usr/bin/glewlwyd: test/tools/unpack.sh
 # A server with the S3 protocol for tests of backups, from its source.
 build/s3/versitygw: | go-is-there
 	@echo "building versitygw, $@ (the first time takes a minute or two)"
-	@cd / && GOBIN="$(CURDIR)/build/s3" go install -ldflags='-s -w' github.com/versity/versitygw/cmd/versitygw@v1.8.0
+	@cd / && GOBIN="$(CURDIR)/build/s3" go install -ldflags='-s -w' github.com/versity/versitygw/cmd/versitygw@v1.12.0
 
 # An ACME server for tests of certificates, from its source.
 build/acme/pebble: | go-is-there
@@ -126,7 +128,7 @@ build/clang/clang-14: test/tools/clang.sh
 
 build/lint/golangci-lint: test/tools/tools.mk | go-is-there
 	@echo "building golangci-lint, $@ (the first time takes some minutes)"
-	@cd / && GOBIN="$(CURDIR)/build/lint" go install -ldflags='-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+	@cd / && GOBIN="$(CURDIR)/build/lint" go install -ldflags='-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 	@touch $@
 
 build/lint/actionlint: | go-is-there

@@ -1,6 +1,6 @@
 // build.mjs [page|tests|mock] bundles the page into dist/, or the tests or the mock server into build/.
 
-import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { cpSync, globSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { build } from "esbuild"
 
 const common = { bundle: true, logLevel: "warning", jsx: "automatic", jsxImportSource: "preact", charset: "utf8" }
@@ -53,7 +53,7 @@ function buildForNode(entryPoints, outdir) {
   return build({
     ...common,
     platform: "node",
-    target: "node18",
+    target: "node26",
     format: "esm",
     entryPoints,
     outdir,
@@ -62,18 +62,12 @@ function buildForNode(entryPoints, outdir) {
   })
 }
 
-function findTests(dir = "src") {
-  return readdirSync(dir, { withFileTypes: true }).flatMap(f =>
-    f.isDirectory() ? findTests(`${dir}/${f.name}`) : f.name.includes(".test.") ? [`${dir}/${f.name}`] : [],
-  )
-}
-
 switch (process.argv[2] ?? "page") {
   case "page":
     await buildPage()
     break
   case "tests":
-    await buildForNode(findTests(), "build/tests")
+    await buildForNode(globSync("src/**/*.test.*"), "build/tests")
     break
   case "mock":
     await buildForNode({ server: "mock/server.ts" }, "build/mock")

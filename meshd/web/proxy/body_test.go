@@ -46,7 +46,6 @@ func serveSimulatedQUIC(t *testing.T, p *Proxy) http.RoundTripper {
 	wire, link := &simnet.Simnet{Router: &simnet.PerfectRouter{}}, simnet.NodeBiDiLinkSettings{Latency: time.Millisecond}
 	client := wire.NewEndpoint(&net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}, link)
 	server := wire.NewEndpoint(&net.UDPAddr{IP: net.IPv4(127, 0, 0, 2), Port: 2}, link)
-	wire.Start()
 	cert, roots := certificatestest.Certificate(t, "shop.example")
 	pair, _ := tls.X509KeyPair(cert, cert)
 	s := &http3.Server{

@@ -93,12 +93,12 @@ type callLimits struct {
 	conns, total int
 	grace        time.Duration
 	// streams is the number of concurrent requests per connection.
-	streams uint32
+	streams int
 	// window is the number of bytes on one connection that may arrive before they are read.
-	window int32
+	window int
 	// frame is the maximum size of an HTTP/2 frame in bytes. The server allocates that much as soon as a frame begins. Zero means
 	// 1 MiB.
-	frame uint32
+	frame int
 	// body is the maximum size of a request. It has to arrive within bodyTime.
 	body     int64
 	bodyTime time.Duration

@@ -49,32 +49,31 @@ func (s *Server) httpServer(ctx context.Context) (*http.Server, error) {
 	srv := &http.Server{
 		Handler:           s,
 		BaseContext:       func(net.Listener) context.Context { return ctx },
-		ConnContext:       withConn,
 		ReadHeaderTimeout: handshakeTimeout, // also limits the handshake
 		MaxHeaderBytes:    16 << 10,
 		ErrorLog:          slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 	}
-	calls := map[certs.Role]func(*http.Server, *tls.Conn, http.Handler){}
+	calls := map[certs.Role]*http2.Server{}
 	for role := range s.callers {
-		l, idle := limitsFor(role), 5*time.Minute
-		if role == anonymous {
-			idle = anonymousIdle
+		l := limitsFor(role)
+		limited := &http.Server{
+			MaxHeaderBytes: srv.MaxHeaderBytes, ErrorLog: srv.ErrorLog, IdleTimeout: 5 * time.Minute,
+			HTTP2: &http.HTTP2Config{
+				MaxConcurrentStreams: l.streams, MaxReceiveBufferPerConnection: l.window, MaxReceiveBufferPerStream: l.window,
+				MaxReadFrameSize: l.frame, SendPingTimeout: pingsFor(role).after, PingTimeout: pingsFor(role).timeout,
+			},
 		}
-		err := http2.ConfigureServer(srv, &http2.Server{
-			MaxConcurrentStreams:         l.streams,
-			MaxUploadBufferPerConnection: l.window,
-			MaxUploadBufferPerStream:     l.window,
-			IdleTimeout:                  idle,
-			ReadIdleTimeout:              pingsFor(role).after,
-			PingTimeout:                  pingsFor(role).timeout,
-			MaxReadFrameSize:             l.frame,
-		})
-		if err != nil {
+		if role == anonymous {
+			limited.IdleTimeout = anonymousIdle
+		}
+		calls[role] = &http2.Server{}
+		if err := http2.ConfigureServer(limited, calls[role]); err != nil {
 			return nil, fmt.Errorf("rpc: configure HTTP/2: %w", err)
 		}
-		calls[role] = srv.TLSNextProto[protoRPC]
+		srv.RegisterOnShutdown(func() { _ = limited.Shutdown(ctx) }) // it only tells the clients, and srv waits for them
 	}
-	srv.TLSNextProto[protoRPC] = func(hs *http.Server, c *tls.Conn, h http.Handler) {
+	srv.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){}
+	srv.TLSNextProto[protoRPC] = func(_ *http.Server, c *tls.Conn, h http.Handler) {
 		connOf(c).handshake.end()
 		id := certIdentity(c)
 		if err := s.countConn(c, id, s.callers[id.Role]); err != nil {
@@ -85,7 +84,7 @@ func (s *Server) httpServer(ctx context.Context) (*http.Server, error) {
 			connOf(c).limiter = s.workerBytes.of(id.NodeID)
 		}
 		defer s.trackConn(c)()
-		calls[id.Role](hs, c, h)
+		calls[id.Role].ServeConn(c, &http2.ServeConnOpts{Context: withConn(ctx, c), Handler: h})
 	}
 	for proto, l := range s.listeners() {
 		srv.TLSNextProto[proto] = func(_ *http.Server, c *tls.Conn, _ http.Handler) { s.handOver(ctx, c, l) }

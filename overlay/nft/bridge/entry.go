@@ -29,7 +29,7 @@ func DeleteUp(mark uint32) error {
 // unbind lets the open TCP connections of a node follow their next packet, even if the node is up again by then. It may have rebooted.
 func unbind(mark uint32) error {
 	return table.WithConntrack("unbind connections", func(c *conntrack.Conn) error {
-		flows, err := c.DumpFilter(conntrack.Filter{Mark: mark, Mask: ^uint32(0)}, nil)
+		flows, err := c.DumpFilter(conntrack.NewFilter().Mark(mark), nil)
 		for _, f := range flows {
 			if tcp := f.ProtoInfo.TCP; tcp == nil || tcp.State >= table.TCPTimeWait {
 				continue
