@@ -55,7 +55,7 @@ func (a *apiServer) open(_ context.Context, cfg apiConfig) error {
 	a.cfg = cfg
 	a.server = api.New(api.Config{
 		Node: d, Examiner: d, TryContainer: d.TryContainer, Reconnect: d.Reconnect, WhySilent: d.WhySilent,
-		Images: tasks.runner.Puller.Images(), Projects: tasks.runner.Projects, UnmountedData: tasks.runner.UnmountedData,
+		Images: tasks.runner.Puller.Images(), Projects: tasks.runner.Projects,
 		Credentials: tasks.credentials, Archives: &tasks.archives, Custodian: custodian{d.Membership, tasks.runner},
 		StartHolder: tasks.startBuildHolder, View: network.state.View, AllowNodes: network.firewall.Allow, Record: network.connections,
 		HTTPStatus: cfg.web.process.Status, HTTPCommand: cfg.web.process.Command, Observer: watch.observer, CheckLinks: watch.links.Check,
@@ -107,7 +107,7 @@ func (a *apiServer) registerCalls(calls *http.ServeMux) {
 	calls.Handle("GET "+usage.NodeRequestsPath, rpc.RawHandler(watch.serveRequests))
 	calls.HandleFunc("GET "+portcheck.NodePath, portcheck.ServeNode)
 
-	for path := range strings.FieldsSeq("check flows peers trace doctor try activity volumes containers unmounted bundle") {
+	for path := range strings.FieldsSeq("check flows peers trace doctor try activity volumes containers bundle") {
 		calls.Handle("GET "+report.NetPath+path, a.server)
 	}
 	calls.Handle(nodes.EnginePath+"/", a.server.TaskEngine())

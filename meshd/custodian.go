@@ -23,7 +23,7 @@ func (c custodian) ProtectedVolumes(ctx context.Context, named bool) (names []st
 	case named && member.InSwarm(state):
 		err = fmt.Errorf("the state of this node is %q", state)
 	}
-	return append(names, c.runner.SparedVolumes(ctx)...), err
+	return append(names, c.runner.SparedVolumes()...), err
 }
 
 // GiveUpVolume implements engine.Custodian.

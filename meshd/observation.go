@@ -57,7 +57,7 @@ func (o *observation) open(ctx context.Context, cfg observationConfig) (err erro
 	o.meter = meter.New(meter.Config{
 		Uses: network.Balancer.AllUses, Contacts: network.Balancer.Contacts, Held: network.holder.Held,
 		Dataplane: network.state, Namespace: network.Overlay.Namespace, Proxies: cfg.web.process.Use,
-		CPU: tasks.usage.CPU, Fit: tasks.runner.FitToSleep, File: cfg.meterFile(), Logger: cfg.Logger,
+		CPU: tasks.usage.CPU, Deaf: tasks.runner.Deaf, File: cfg.meterFile(), Logger: cfg.Logger,
 	})
 	o.observer, err = observe.New(observe.Config{Sources: o.sources(), Version: cfg.Version, Logger: cfg.Logger})
 	return err

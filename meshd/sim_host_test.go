@@ -181,7 +181,8 @@ func (h *simHost) names() (out []string) {
 // Volumes implements agent.Engine.
 func (h *simHost) Volumes(context.Context) (out []protocol.Volume, changed <-chan struct{}, err error) {
 	for _, name := range h.names() {
-		out = append(out, protocol.Volume{Name: name, Options: volumes.Checksum("local", nil)})
+		files, _ := os.ReadDir(dataDir(h.root(), name))
+		out = append(out, protocol.Volume{Name: name, Options: volumes.Checksum("local", nil), Empty: len(files) == 0})
 	}
 	return out, h.changed, nil
 }

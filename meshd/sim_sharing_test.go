@@ -25,6 +25,8 @@ func asReader(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Mounts[0].Rea
 
 func sharedWriters(s *swarm.ServiceSpec) { s.Labels = map[string]string{label.Volume: volumes.Shared} }
 
+func onePerNode(s *swarm.ServiceSpec) { s.TaskTemplate.Placement = &swarm.Placement{MaxReplicas: 1} }
+
 func unconstrained(s *swarm.ServiceSpec) { s.TaskTemplate.Placement = nil }
 
 // scaleTo changes only the number of replicas, and waits for the result.
@@ -65,7 +67,7 @@ func (c dataCluster) expectSaid(service, problem, warning string) {
 
 func TestScalingKeepsTheOwnerOfData(t *testing.T) {
 	runDataCluster(t, func(c dataCluster) {
-		c.create("db")
+		c.create("db", onePerNode)
 		home, _ := c.runs("db")
 		c.crowd(home)
 		c.scaleTo("db", 0)
@@ -88,6 +90,39 @@ func TestScalingKeepsTheOwnerOfData(t *testing.T) {
 		c.scaleTo("db", 1)
 		if n, left := c.runs("db"); n != home || left.Slot != 3 {
 			c.Errorf("slot %d is left on %s, want slot 3 on %s", left.Slot, n.name, home.name)
+		}
+	})
+}
+
+func TestReplicasShareTheNodeOfTheirVolume(t *testing.T) {
+	runDataCluster(t, func(c dataCluster) {
+		c.create("app", sharedWriters)
+		home, _ := c.runs("app")
+		c.crowd(home)
+		c.scaleTo("app", 3)
+		c.gathered(home, "app")
+		home.crash()
+		c.waits("app", "which is down")
+		home.start()
+		c.gathered(home, "app")
+	})
+}
+
+func TestOnlyAUserChoosesBetweenCopies(t *testing.T) {
+	runDataCluster(t, func(c dataCluster) {
+		c.create("earlier", withReplicas(2), onePerNode)
+		time.Sleep(time.Minute)
+		c.expect(http.StatusOK, http.MethodDelete, "/services/earlier", nil, nil)
+		time.Sleep(time.Minute)
+		c.create("db")
+		c.waits("db", "volume data is on 2 nodes")
+		c.expectSaid("db", "[]", "cannot tell which copy")
+		var copies []*store.Volume
+		c.until("the copies are known", func(v *store.View) error { copies = v.VolumesNamed("data"); return nil })
+		c.expect(http.StatusOK, http.MethodPost, "/mesh/volumes/data/release?node="+copies[0].NodeID, nil, nil)
+		n, _ := c.runs("db")
+		if n.id != copies[1].NodeID {
+			c.Errorf("the task runs on %s, which lacks the remaining copy", n.name)
 		}
 	})
 }
@@ -172,7 +207,7 @@ func TestScalingKeepsTheDataOfAFormerName(t *testing.T) {
 		home.crash()
 		c.waits("db", "which is down")
 		c.expect(http.StatusOK, http.MethodDelete, "/services/db", nil, nil)
-		c.create("renamed", withReplicas(2))
+		c.create("renamed", withReplicas(2), onePerNode)
 		c.runs("renamed")
 		c.scaleTo("renamed", 1)
 		c.waits("renamed", "which is down")

@@ -103,6 +103,8 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - yyy ??? yyy y 200 GET /mesh/stacks/shop/history
 - -yy -?? -yy y 200 POST /mesh/stacks/shop/rollback {"Number":1}
 - --y --- --y y 200 POST /mesh/stacks/shop/check {}
+- --y --? --y y 404 GET /mesh/stacks/shop/origin
+- --y --- --y y 200 POST /mesh/stacks/shop/origin {"Directory":"acme/shop"}
 - --y --- --y y 201 POST /mesh/drafts/create {"Name":"shop"}
 - --y --y --y y 200 DELETE /mesh/drafts/gone
 - --y --y --y y 410 POST /mesh/drafts/gone/commit

@@ -52,7 +52,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/orchestrator/volumes/archive"
-	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 	"github.com/meshd/meshd/overlay"
 )
 
@@ -111,8 +110,6 @@ type Config struct {
 	Archives *archive.Streams
 	// Custodian keeps prunes from the data of services. It may be nil.
 	Custodian engine.Custodian
-	// UnmountedData returns what tasks on this node have written to volumes of their images. It may be nil.
-	UnmountedData func(context.Context) ([]unmounted.Data, error)
 	// View returns what this node knows of the swarm, also as a worker. It may be nil.
 	View func() agent.View
 	// TryContainer tests the network from inside a container on this node. It may be nil.
@@ -199,7 +196,7 @@ func New(c Config) *Server {
 		users.LoginRoutes(c.Node, connOf),
 		addresses.Routes(c.Node),
 		devices.Handlers{Node: c.Node, Ports: ports}.Routes(),
-		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e, UnmountedData: c.UnmountedData}.Routes(),
+		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
 		(&dataplane.Handlers{Node: c.Node, Observer: c.Observer}).Routes(),
 		(&doctor.Handlers{

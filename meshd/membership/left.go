@@ -22,6 +22,8 @@ const (
 	leftPrefix, leftLayout = "left-", "20060102-150405.000"
 	// leftTime is how long the directory stays.
 	leftTime = 7 * 24 * time.Hour
+	// leftMinimum is how long it stays after the daemon has started, whose clock may be wrong at first.
+	leftMinimum = time.Hour
 )
 
 // wasOnlyManager reports whether this machine has the state of a manager, and knows no other one. n is nil if the node does not run.
@@ -43,13 +45,17 @@ func (m *Membership) setAside() error {
 	if err := os.Mkdir(string(to), 0o700); err != nil {
 		return fmt.Errorf("set the state of the only manager aside: %w", err)
 	}
-	for _, part := range []func(node.Dir) string{node.Dir.Record, node.Dir.Certificates, node.Dir.Raft} {
+	parts := []func(node.Dir) string{node.Dir.Record, node.Dir.Certificates, node.Dir.Raft}
+	for i, part := range parts {
 		if err := os.Rename(part(from), part(to)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			for _, moved := range parts[:i] { // so that the node goes on as it was
+				err = errors.Join(err, os.Rename(moved(to), moved(from)))
+			}
 			return fmt.Errorf("set the state of the only manager aside in %s: %w", to, err)
 		}
 	}
 	m.log.Warn("state of the only manager set aside", "directory", to)
-	m.expireLeft(string(to), now.Add(leftTime))
+	m.expireLeft(string(to), now.Add(leftTime), 0)
 	return errors.Join(durable.SyncDir(string(to)), durable.SyncDir(string(from)))
 }
 
@@ -58,14 +64,17 @@ func (m *Membership) findLeft() {
 	entries, _ := os.ReadDir(string(m.cfg.Dir)) // resume reports an unreadable directory
 	for _, e := range entries {
 		if at, err := time.Parse(leftPrefix+leftLayout, e.Name()); err == nil {
-			m.expireLeft(filepath.Join(string(m.cfg.Dir), e.Name()), at.Add(leftTime))
+			m.expireLeft(filepath.Join(string(m.cfg.Dir), e.Name()), at.Add(leftTime), leftMinimum)
 		}
 	}
 }
 
-// expireLeft lists a directory in the status, and erases it at a time.
-func (m *Membership) expireLeft(dir string, at time.Time) {
-	timer := time.AfterFunc(time.Until(at), func() {
+// expireLeft lists a directory in the status, and erases it at a time, but not before least has passed. It reads the clock again then.
+func (m *Membership) expireLeft(dir string, at time.Time, least time.Duration) {
+	timer := time.AfterFunc(max(time.Until(at), least), func() {
+		if time.Now().Before(at.Round(0)) { // the clock has been set back, and the next start of the daemon decides
+			return
+		}
 		if err := os.RemoveAll(dir); err != nil {
 			m.log.Warn("cannot erase the state of a former swarm", "error", err)
 		}

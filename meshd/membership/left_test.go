@@ -65,8 +65,13 @@ func TestLeftStateExpires(t *testing.T) {
 		m.must(os.Mkdir(dir, 0o700))
 		return dir
 	}
-	aged(leftTime + time.Hour)
-	recent := aged(leftTime - time.Hour)
+	old, recent := aged(leftTime+time.Hour), aged(leftTime-time.Hour)
 	m.start()
+	for _, l := range m.leftStates() {
+		if l.dir == old && !l.timer.Reset(0) {
+			t.Error("the daemon has erased a state at its start, when its clock may be wrong")
+		}
+		l.timer.Reset(0)
+	}
 	eventually.True(t, "only the recent state is left", func() bool { return strings.Join(m.leftDirs(), " ") == recent })
 }

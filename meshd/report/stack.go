@@ -25,6 +25,9 @@ type DraftRequest struct {
 	Replaced []string `json:",omitempty"`
 }
 
+// Origin says where the files of a stack come from. Directory is that of store.Origin, or "" if that is unknown.
+type Origin struct{ Directory string }
+
 // Draft names a copy of the cluster's state, on which a client prepares a deploy.
 type Draft struct{ ID string }
 

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
@@ -61,3 +62,6 @@ func (e *Examiner) listenersOf(ctx context.Context, t protocol.Assignment, at pr
 	}
 	return arrival.Listeners(name, ports, l)
 }
+
+// dataTimeout keeps an engine that hangs from delaying the other findings.
+const dataTimeout = 5 * time.Second

@@ -74,9 +74,6 @@ func New(ctx context.Context, cfg Config) *Examiner {
 	return &Examiner{cfg: cfg, log: cfg.Logger, ctx: ctx, proof: readProof(cfg.ProofFile)}
 }
 
-// dataTimeout keeps an engine that hangs from delaying the other findings.
-const dataTimeout = 5 * time.Second
-
 // Examine implements the API's Examiner.
 func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 	r := doctor.Report{Release07: doctor.For07()}
@@ -94,16 +91,9 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		r.Findings = doctor.Machine(ctx, c)
 		return nil
 	})
-	var data, listeners []doctor.Finding
+	var listeners []doctor.Finding
 	if n != nil {
 		r.Node, r.GossipPort = n.Record().NodeID, n.Ports().Gossip
-		group.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, dataTimeout)
-			defer cancel()
-			all, err := e.cfg.Runner.UnmountedData(ctx)
-			data = doctor.UnmountedData(r.Node, all, err)
-			return nil
-		})
 		group.Go(func() error { listeners = e.listeners(ctx, ""); return nil })
 		group.Go(func() error {
 			var err error
@@ -125,7 +115,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		if instead, lost := n.LostAddress(ctx); lost {
 			address = []doctor.Finding{doctor.AddressLost(instead)}
 		}
-		r.Findings = slices.Concat(r.Findings, data, e.ignoredLimits(), doctor.OwnPorts(n.Ports(), encrypts), address)
+		r.Findings = slices.Concat(r.Findings, e.ignoredLimits(), doctor.OwnPorts(n.Ports(), encrypts), address)
 		r.Findings = append(r.Findings, doctor.IPsec(e.cfg.Overlay.IPsecPolicies())...)
 		r.Findings = append(r.Findings, doctor.Encryption(e.sessions(), r.Time)...)
 		r.Findings = append(r.Findings, doctor.Certificate(n.Keeper.NotAfter(), r.Time), doctor.Root(n.Keeper.RootNotAfter(), r.Time))

@@ -87,6 +87,9 @@ func (a *Agent) runVolumeReporter(ctx context.Context, addr string) error {
 		default:
 			attempts = 0
 		}
+		for _, name := range reply.Abandoned {
+			a.cfg.Engine.RemoveUnused(ctx, name)
+		}
 		for _, name := range reply.Unmarked {
 			if a.cfg.Volumes != nil && a.cfg.Volumes.Mark(ctx, name) != "" {
 				retry = time.After(volumesRetry.Min)
@@ -203,10 +206,10 @@ const witnessFile = "witnessed.json"
 
 // noteWrites asks for new stamps on the volumes of a task.
 func (w *worker) noteWrites() {
-	i := w.agent.inventory
+	i, names := w.agent.inventory, w.written()
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	for _, name := range w.writes {
+	for _, name := range names {
 		i.written[name] = true
 		tick.Wake(i.due)
 	}
@@ -270,7 +273,7 @@ func (a *Agent) dueForStamp(reply protocol.VolumeReply) map[string]bool {
 	i.stamped = time.Now()
 	for _, w := range workers {
 		state := w.current().State
-		for _, name := range w.writes {
+		for _, name := range w.written() {
 			due[name] = due[name] || (state == swarm.TaskStateStarting || state == swarm.TaskStateRunning) && slices.Contains(reply.Protected, name)
 		}
 	}

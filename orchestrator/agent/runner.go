@@ -22,6 +22,7 @@ import (
 type Runner interface {
 	Sleepers
 	Writers
+	Keepers
 	claim.Checker
 	// Prepare creates the container with everything it needs and returns its ID. It continues
 	// with a container from an earlier call. The ID is valid even if there is an error. If a task is Early,
@@ -44,7 +45,7 @@ type Runner interface {
 	Reload(ctx context.Context, id string, t Task, signal string) error
 	// StopSignal returns the signal with which Stop asks the process to end.
 	StopSignal(ctx context.Context, id string) (syscall.Signal, error)
-	// Remove removes the container and its disposable anonymous volumes, even if it runs. It returns nil
+	// Remove removes the container and the volumes that have only the files of its image, even if it runs. It returns nil
 	// if there is no such container.
 	Remove(ctx context.Context, id string) error
 	// NoteService passes on the name and the labels of a task's service, by which its logs are kept. They are empty once the service was
@@ -69,6 +70,8 @@ type Engine interface {
 	DescriptionChanges() <-chan struct{}
 	// Volumes lists the named volumes. The channel gets a value when the list may have changed.
 	Volumes(ctx context.Context) ([]protocol.Volume, <-chan struct{}, error)
+	// RemoveUnused removes a volume unless a container has it.
+	RemoveUnused(ctx context.Context, name string)
 	// EnsureNetwork creates the engine's network for a cluster network.
 	EnsureNetwork(ctx context.Context, n protocol.Network) error
 	// Attached lists the containers without a task that are connected to cluster networks. The
@@ -131,8 +134,8 @@ type Process struct {
 	PID int
 	// Exposed are the TCP ports that the image or the service names, sorted.
 	Exposed []uint16
-	// Volumes are the paths that the image declares as volumes.
-	Volumes map[string]struct{}
+	// HasVolumes says that the image declares volumes.
+	HasVolumes bool
 }
 
 // Exit is the result of a container's process.

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
-// This file has what a worker does while its task runs: reloads, and the checks for a primary.
+// This file has what a worker does while its task runs: reloads, looks at its data, and the checks for a primary.
 
 // awaitExit is Runner.Wait. Meanwhile it reloads the task when its assignment asks for that.
 func (w *worker) awaitExit(ctx context.Context) (exit Exit, err error) {
@@ -23,17 +23,23 @@ func (w *worker) awaitExit(ctx context.Context) (exit Exit, err error) {
 		defer close(done)
 		exit, err = w.agent.cfg.Runner.Wait(ctx, w.container.ID)
 	}()
-	for attempt := 1; ; {
-		var retry <-chan time.Time
-		if judged := w.reviewSleep(ctx); !w.reload(ctx) || !judged {
-			retry = time.After(w.agent.cfg.Backoff.Delay(attempt))
-			attempt++
+	var retry, look <-chan time.Time
+	for attempt, due := 1, true; ; {
+		if look = w.keepLooking(ctx); due {
+			retry = nil
+			if judged := w.reviewSleep(ctx); !w.reload(ctx) || !judged {
+				retry = time.After(w.agent.cfg.Backoff.Delay(attempt))
+				attempt++
+			}
 		}
+		due = true
 		select {
 		case <-done:
 			return exit, err
 		case <-w.assigned:
 		case <-retry:
+		case <-look:
+			due = false
 		}
 	}
 }

@@ -146,10 +146,11 @@ type queue struct {
 
 // obstacleOf returns the obstacle while the replica has a task on this node, and for the time that its successor needs to arrive.
 func (q *queue) obstacleOf(w *worker) obstacle {
+	own := w.written()
 	if q.service != "" && slices.ContainsFunc(w.agent.unfinished(), func(other *worker) bool {
 		t := other.assignment().Task
 		return t.ServiceID == q.service && t.Slot == q.slot && isReplica(t) &&
-			(len(w.writes) == 0 || slices.ContainsFunc(other.writes, func(name string) bool { return slices.Contains(w.writes, name) }))
+			(len(own) == 0 || slices.ContainsFunc(other.written(), func(name string) bool { return slices.Contains(own, name) }))
 	}) {
 		q.seen = time.Now()
 	}

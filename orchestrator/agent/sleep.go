@@ -2,7 +2,9 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/meshd/meshd/internal/tick"
@@ -10,7 +12,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
-	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
 // recreateAfter lets a prune end, which removes networks after containers.
@@ -22,8 +23,8 @@ type Sleepers interface {
 	NoteSleeper(task string, s *Sleeper)
 	// Rest protects the volumes and the image of a prepared container from prunes. It returns nil when the container has to be created again.
 	Rest(ctx context.Context, id string) error
-	// Review examines the running container of such a task.
-	Review(ctx context.Context, id string) (Review, error)
+	// Review examines the running container of such a task. keeps is protocol.DataWatch.Volumes.
+	Review(ctx context.Context, id string, keeps bool) (Review, error)
 	// HasClients reports whether others have connections to the ports of a container. It is false if it cannot tell.
 	HasClients(ctx context.Context, id string) bool
 }
@@ -94,12 +95,13 @@ func (w *worker) reviewSleep(ctx context.Context) bool {
 	var err error
 	t := w.assignment()
 	if MaySleep(t) {
-		r, err = w.agent.cfg.Runner.Review(ctx, w.container.ID)
+		r, err = w.agent.cfg.Runner.Review(ctx, w.container.ID, t.Watch.Volumes)
 	}
 	switch {
 	case err != nil:
 	case len(r.Anonymous) > 0:
-		w.explain(reasons.StaysAwake, unmounted.Veto(r.Anonymous))
+		w.explain(reasons.StaysAwake, fmt.Sprintf("stays awake: sleep would lose the data in %.200s. "+
+			"Mount a named volume there, or a tmpfs if the data is disposable", strings.Join(r.Anonymous, " and ")))
 	case r.Early != "" && t.Service.Labels[label.HTTPHealth] == "" && w.rested.IsZero(): // a deploy says it, and not each wake
 		w.explain(reasons.Unchecked, reasons.UncheckedText+r.Early+" listens before it can serve, so clients that wake it may get errors")
 	case w.why.Has(reasons.StaysAwake | reasons.Unchecked):

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
-	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
 func (w *worker) execute(ctx context.Context, s step) error {
@@ -132,8 +132,8 @@ func (w *worker) start(ctx context.Context) error {
 	if err := w.awaitLease(ctx); err != nil {
 		return err
 	}
-	if err := w.awaitStorage(ctx); errdefs.IsNotFound(err) {
-		w.container = Container{} // it was pruned while it waited, maybe for hours for its data; the next step creates it again
+	if err := w.awaitData(ctx); errdefs.IsNotFound(err) {
+		w.container = Container{} // it is outdated, or was pruned while it waited for hours; the next step creates it again
 		return nil
 	} else if err != nil {
 		return err
@@ -142,6 +142,9 @@ func (w *worker) start(ctx context.Context) error {
 		if err := w.agent.awaitPolicy(ctx, w.assignment(), w.rested); err != nil {
 			return err
 		}
+	}
+	if err := w.inherit(ctx); err != nil {
+		return err
 	}
 	if err := w.beforeLaunch(ctx); err != nil {
 		return err
@@ -163,8 +166,7 @@ func (w *worker) start(ctx context.Context) error {
 		return w.stopFailed(ctx, err)
 	case errors.As(err, &exit):
 		w.container.State = ContainerExited
-		w.setExit(exit.Exit.Code)
-		return reasons.With(exit.Exit.Why, err)
+		return cmp.Or(w.noteExit(ctx, exit.Exit.Code), reasons.With(exit.Exit.Why, err))
 	case err != nil && !errdefs.IsUnavailable(err) && ctx.Err() == nil:
 		if w.startAgain() {
 			return nil
@@ -175,9 +177,21 @@ func (w *worker) start(ctx context.Context) error {
 		return err
 	}
 	w.noteProcess(process)
-	why, message := startedMessage(process, w.assignment().Task.Spec.ContainerSpec)
-	w.reportWith(why, swarm.TaskStateRunning, message)
+	if c := w.assignment().Task.Spec.ContainerSpec; process.HasVolumes || c != nil && len(c.Mounts) > 0 {
+		_, _, _ = w.look(ctx, true) // so the data has an owner before it has clients; the next look reports an error
+	}
+	w.report(swarm.TaskStateRunning, "started")
 	return nil
+}
+
+// awaitData is awaitStorage for a container that has the volumes of its task. Otherwise it returns errdefs.ErrNotFound.
+func (w *worker) awaitData(ctx context.Context) error {
+	if w.container.State == ContainerCreated && tasklife.Before(w.status.State, swarm.TaskStateStarting) {
+		if lacks, err := w.agent.cfg.Runner.LacksVolume(ctx, w.container.ID, w.assignment()); err != nil || lacks {
+			return cmp.Or(err, error(errdefs.ErrNotFound))
+		}
+	}
+	return w.awaitStorage(ctx)
 }
 
 // noteProcess adds the process and its ports to the next status.
@@ -189,16 +203,6 @@ func (w *worker) noteProcess(process Process) {
 		s.ContainerStatus = &swarm.ContainerStatus{ContainerID: w.container.ID, PID: process.PID}
 		s.PortStatus.Ports = protocol.HostPorts(w.task.Endpoint)
 	})
-}
-
-// startedMessage returns the status message of a running task. It warns of mistyped mounts, because managers may not have the image.
-func startedMessage(p Process, spec *swarm.ContainerSpec) (reasons.Task, string) {
-	if spec != nil {
-		if warning := unmounted.Warning(p.Volumes, spec.Mounts); warning != "" {
-			return reasons.Unmounted, unmounted.Started + warning
-		}
-	}
-	return 0, "started"
 }
 
 // withTimeLimit returns a context that ends when a task with label.Timeout has had its present status for that long.
@@ -229,9 +233,7 @@ func (w *worker) wait(ctx context.Context) error {
 	case exit.Code == lostExit && w.container.State == ContainerExited:
 		exit.Why |= reasons.Interrupted
 	}
-	w.container.State = ContainerExited
-	w.setExit(exit.Code)
-	if err := exit.Err(); err != nil {
+	if err := cmp.Or(w.noteExit(ctx, exit.Code), exit.Err()); err != nil {
 		return err
 	}
 	w.report(swarm.TaskStateComplete, "finished")
@@ -247,8 +249,9 @@ func (w *worker) stopFailed(ctx context.Context, cause error) error {
 	if err != nil {
 		return err
 	}
-	w.container.State = ContainerExited
-	w.setExit(exit.Code)
+	if err := w.noteExit(ctx, exit.Code); err != nil {
+		return err
+	}
 	if exit.Code == 0 || tasklife.Rank(w.status.State) < tasklife.Rank(swarm.TaskStateRunning) {
 		return cause
 	}
@@ -277,8 +280,13 @@ func (w *worker) stop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		w.container.State = ContainerExited
-		w.setExit(exit.Code)
+		if err := w.noteExit(ctx, exit.Code); err != nil {
+			return err
+		}
+	} else if w.container.State == ContainerExited { // as after a power cut
+		if _, _, err := w.look(ctx, false); err != nil {
+			return err
+		}
 	}
 	if tasklife.Before(w.status.State, swarm.TaskStateComplete) {
 		w.report(swarm.TaskStateShutdown, "shutdown")

@@ -24,15 +24,15 @@ type worker struct {
 	wake  chan struct{}
 	// assigned gets a value after each new assignment.
 	assigned chan struct{}
-	// writes names the volumes that the task writes to. Its assignment lacks them once it has to stop.
-	writes []string
-	queued queue
+	queued   queue
 	// checks runs watchClaim.
 	checks *tick.Demand
 
 	mu   sync.Mutex
 	task protocol.Assignment
 	gone bool
+	// writes names the volumes that the task writes to. Its assignment lacks them once it has to stop.
+	writes []string
 	// launched is the ID of the container from its start until the task has ended.
 	launched string
 	// found has the fields of the status beyond Status and Reason, which update adds.
@@ -46,6 +46,7 @@ type worker struct {
 
 	// The fields below belong to the worker's goroutine.
 	container Container
+	data      watcher
 	// stale is set while the prepared container has to be created again, and recreated once a failed start was the reason.
 	stale, recreated bool
 	// rested is when the task began to sleep, or zero.
@@ -70,7 +71,7 @@ func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 	w := &worker{
 		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1), assigned: make(chan struct{}, 1), loaded: fileVersionsOf(task),
 		task: task, status: task.Task.Status, container: c, why: reasons.TaskFromText(task.Task.Status), writes: writtenBy(task),
-		checks: tick.NewDemand(),
+		checks: tick.NewDemand(), data: watcher{rules: task.Watch},
 	}
 	if w.why.Has(reasons.LocalImage) {
 		w.imageWarning = w.status.Err
@@ -251,16 +252,14 @@ func (w *worker) fail(cause error) {
 
 // report advances the state of the task. It does nothing if the task is already in this state
 // or a later one.
-func (w *worker) report(state swarm.TaskState, message string) { w.reportWith(0, state, message) }
-
-func (w *worker) reportWith(why reasons.Task, state swarm.TaskState, message string) {
+func (w *worker) report(state swarm.TaskState, message string) {
 	if tasklife.Rank(state) <= tasklife.Rank(w.status.State) {
 		return
 	}
 	if state == swarm.TaskStateShutdown {
 		w.imageWarning = ""
 	}
-	w.publish(why|w.imageReason(), func(s *swarm.TaskStatus) { s.State, s.Message, s.Err = state, message, w.imageWarning })
+	w.publish(w.imageReason(), func(s *swarm.TaskStatus) { s.State, s.Message, s.Err = state, message, w.imageWarning })
 }
 
 // explain says in the status why the task waits, unless it says so already.

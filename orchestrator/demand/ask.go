@@ -11,7 +11,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
@@ -67,7 +66,6 @@ func askNode(ctx context.Context, via http.RoundTripper, node string, q Query) (
 		if u, ok := r[id]; u.Idle < 0 || min(u.Requests, u.Connections, u.CPU) < 0 || max(u.Requests, u.Connections, u.CPU) > maxFigure {
 			return nil, errors.New("the node reports an impossible figure")
 		} else if ok {
-			u.Anonymous = protocol.Printable(protocol.Truncate(u.Anonymous, protocol.MaxStatusText))
 			asked[id] = u
 		}
 	}
@@ -86,7 +84,7 @@ func Total(byNode map[string]Report, service string) (total Use, known bool) {
 		total.CPU += u.CPU
 		total.Partial = total.Partial || u.Partial
 		total.Busy = append(total.Busy, u.Busy...)
-		total.Deaf, total.Anonymous = total.Deaf || u.Deaf, max(total.Anonymous, u.Anonymous)
+		total.Deaf = total.Deaf || u.Deaf
 	}
 	return total, known
 }

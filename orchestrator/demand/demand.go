@@ -55,8 +55,6 @@ type Use struct {
 	Proxied bool       `json:",omitempty"`
 	// Busy has the IDs of the tasks with requests or connections, if the service scales.
 	Busy []string `json:",omitempty"`
-	// Deaf says that a task listens on no TCP port. Anonymous has the paths at which one has begun to fill anonymous volumes. Idle is zero
-	// then, which also stops leaders that do not know this field.
-	Deaf      bool   `json:",omitempty"`
-	Anonymous string `json:",omitempty"`
+	// Deaf says that a task listens on no TCP port.
+	Deaf bool `json:",omitempty"`
 }

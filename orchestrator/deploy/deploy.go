@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
 
@@ -61,6 +62,7 @@ func (ch Change) Create(tx *store.Tx, id string, admit Admit, now time.Time) err
 	if err := renames.Record(tx, nil, s, ch.Restore); err != nil {
 		return err
 	}
+	s.Data = volumes.DataOf(tx.View, s)
 	tx.Create(s)
 	tx.Create(&store.Spec{ServiceID: id, Number: 1, Template: s.Spec.TaskTemplate, RegistryAuth: ch.Auth})
 	return nil
@@ -126,6 +128,7 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 	if err != nil {
 		return err
 	}
+	next.Data = volumes.DataOf(tx.View, &next)
 	tx.Update(&next) // before its new Spec, so that a concurrent update causes ErrSequence and not ErrExists
 	ch.applyTemplate(tx, old, &next)
 	return order.Hold(tx.View, old, &next, ch.Rollback || ch.Restore, now)

@@ -2,14 +2,17 @@ package deploy
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"math"
 	"slices"
+	"strconv"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/images/registries"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -37,7 +40,25 @@ func (ch Change) applyTemplate(tx *store.Tx, old, next *store.Service) {
 		return
 	}
 	next.SpecVersion = nextSpecNumber(tx.View, old.ID)
-	tx.Create(&store.Spec{ServiceID: old.ID, Number: next.SpecVersion, Template: next.Spec.TaskTemplate, RegistryAuth: auth, Base: baseOf(tx.View, old, next.Spec)})
+	tx.Create(&store.Spec{
+		ServiceID: old.ID, Number: next.SpecVersion, Template: next.Spec.TaskTemplate, RegistryAuth: auth,
+		Base: baseOf(tx.View, old, next.Spec), Digest: ch.digestFor(tx.View, old, &next.Spec),
+	})
+}
+
+// digestFor returns store.Spec.Digest for the version that follows the current one of a service. A rollback, new files and a project keep
+// their image. Other updates resolve the tag again, since panels deploy a new image in that way.
+func (ch Change) digestFor(v *store.View, old *store.Service, want *swarm.ServiceSpec) string {
+	from, was, is := v.Spec(old.ID, old.SpecVersion), &old.Spec.TaskTemplate, &want.TaskTemplate
+	restarts := stopped.Is(&old.Spec) || want.Labels[label.Restarted] == strconv.FormatUint(is.ForceUpdate, 10)
+	switch {
+	case ch.Rollback:
+		from = previousVersion(v, old, math.MaxUint64)
+	case OnlyFilesDiffer(old.Spec, *want):
+	case !label.InProject(is.ContainerSpec), was.ContainerSpec.Image != is.ContainerSpec.Image, was.ForceUpdate != is.ForceUpdate && !restarts:
+		return ""
+	}
+	return cmp.Or(from, &store.Spec{}).Digest
 }
 
 // sameTasks reports whether tasks of one spec can stay under the other.

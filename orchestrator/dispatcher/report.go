@@ -4,14 +4,16 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"strings"
 	"time"
+
+	"github.com/opencontainers/go-digest"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 const (
@@ -144,16 +146,17 @@ func (d *Dispatcher) store(ctx context.Context, batch []report) error {
 // applyReports merges the reports into one update per object.
 func applyReports(tx *store.Tx, batch []report, now time.Time) {
 	var started []*store.Task
-	marks := map[string]mark.Set{}
+	reported := findings(tx.View, batch)
 	for _, u := range newestStatuses(tx.View, batch, now) {
 		t := *tx.Task(u.TaskID)
 		if !tasklife.Started(&t) {
-			started, marks[t.ID] = append(started, &t), u.Marks
+			started = append(started, &t)
 		}
 		setStatus(&t, u)
 		tx.Update(&t)
 	}
-	volumes.Record(tx, started, marks) // in the same batch, so that no client reaches a task whose volumes are not recorded
+	volumes.Record(tx, started, reported) // in the same batch, so that no client reaches a task whose volumes are not recorded
+	recordDigests(tx, reported)
 	descriptions := map[string]report{}
 	for _, r := range batch {
 		if r.description != nil {
@@ -161,6 +164,36 @@ func applyReports(tx *store.Tx, batch []report, now time.Time) {
 		}
 	}
 	applyDescriptions(tx, descriptions)
+}
+
+// findings returns the last report about each task, by ID. What a node has found may be new although the status is not.
+func findings(v *store.View, batch []report) map[string]protocol.StatusUpdate {
+	out := map[string]protocol.StatusUpdate{}
+	for _, r := range batch {
+		for _, u := range r.updates {
+			if t := v.Task(u.TaskID); t != nil && checkOwner(t, r.node) == nil && len(u.Kept) <= protocol.MaxKept {
+				out[t.ID] = u
+			}
+		}
+	}
+	return out
+}
+
+// recordDigests stores the image with which the first task of a version runs. Each run of a job gets the newest image.
+func recordDigests(tx *store.Tx, reported map[string]protocol.StatusUpdate) {
+	done := map[*store.Spec]bool{}
+	for id, u := range reported {
+		t := tx.Task(id)
+		s, spec := tx.Service(t.ServiceID), tx.Spec(t.ServiceID, t.SpecVersion)
+		if u.Digest == "" || s == nil || spec == nil || spec.Digest != "" || done[spec] || !s.Data.Guarded || volumes.Finite(s) || t.Hook() {
+			continue
+		}
+		if digest.Digest(u.Digest).Validate() == nil && !strings.Contains(spec.Template.ContainerSpec.Image, "@") {
+			next := *spec
+			next.Digest, done[spec] = u.Digest, true
+			tx.Update(&next)
+		}
+	}
 }
 
 // newestStatuses returns the status to store for each task that the reports change, in the order of the first change.

@@ -168,7 +168,7 @@ func (s sentTask) same(t *store.Task, svc *store.Service) bool {
 	}
 	if s.service == svc || s.service == nil || svc == nil {
 		// If a service was removed, its tasks keep its name until they are removed, too. Those with data are removed at once.
-		return s.service == svc || svc == nil && len(volumes.Writable(&s.service.Active().TaskTemplate)) == 0
+		return s.service == svc || svc == nil && len(volumes.Writable(&s.service.Active().TaskTemplate))+len(s.service.Data.Kept) == 0
 	}
 	return render.SameService(s.service, svc)
 }

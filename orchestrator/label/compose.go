@@ -56,6 +56,9 @@ const OwnTargets = "/dev/.mesh-"
 // is a volume, that keeps the file.
 const WritableFiles = OwnTargets + "files"
 
+// AnchorTarget and TogetherTarget have empty volumes, which keep the services of a project on one node.
+const AnchorTarget, TogetherTarget = OwnTargets + "node", OwnTargets + "together"
+
 // InPlaceTarget begins the target of a volume that stands for a directory of a project in place. The container does not get this mount,
 // because whoever deletes the engine's data would then empty the directory.
 const InPlaceTarget = OwnTargets + "in-place-"

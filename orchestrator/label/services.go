@@ -51,7 +51,8 @@ var (
 		"Bytes per second for copying a volume. `0` means no limit.")
 	VolumeKeep = services.declare("mesh.volume.keep", "=24h", Label{Parser: "volumes", On: []Place{OnCluster}},
 		"How long the old copy stays after a move.")
-	Backup     = services.declare("mesh.backup", "=@daily", Label{Parser: "schedule"}, "When volumes are backed up, written like `mesh.schedule`.")
+	Backup = services.declare("mesh.backup", "=@daily", Label{Parser: "schedule", spelling: &spelling{on: "@daily", off: "off"}},
+		"When volumes are backed up, written like `mesh.schedule`, or `off`. This is the default for pinned volumes.")
 	BackupKeep = services.declare("mesh.backup.keep", "=1d,daily=7,weekly=4,monthly=6", Label{Parser: "schedule"},
 		"Which backups are kept. This is the default.")
 	BackupBefore = services.declare("mesh.backup.before", "=./dump.sh", Label{}, "Runs in the task's shell before each backup.")

@@ -14,7 +14,7 @@ func TestAllSwitchesTakeTheSameSpellings(t *testing.T) {
 		HTTPBlock: {"true", "false"}, StableIP: {"true", "false"}, BackupMayShrink: {"true", "false"}, Privileged: {"true", "false"},
 		EngineSocket: {"true", "false"}, HTTPTLS: {"on", "off"}, HTTPCompress: {"on", "off"}, HTTPSticky: {"on", "off"},
 		HTTPTaskVerify: {"on", "off"}, Traefik: {"on", "off"}, Rebalance: {"auto", ""}, UpdateErrors: {"", "off"}, Eject: {"", "off"},
-		ACME: {"", "off"}, LogLimit: {DefaultLogLimit, "off"},
+		ACME: {"", "off"}, LogLimit: {DefaultLogLimit, "off"}, Backup: {"@daily", "off"},
 	}
 	looksLikeSwitch := regexp.MustCompile("[=`](true|false|on|off|yes|no)(`|$)")
 	for _, l := range all {

@@ -10,6 +10,7 @@
 //     with their state intact, and continue when they are upgraded.
 //  3. Files and blocks of level 1 get their own kinds (level2.go).
 //  4. If no hold and no manager prevents it, the cluster rises to store.Capability. The same transaction switches its defaults (level5.go).
+//  5. Its services get the rules for data of that level (level5.go).
 package migrate
 
 import (
@@ -110,5 +111,6 @@ func next(tx *store.Tx, members []string) error {
 		useSafeDefaults(&c)
 		tx.Update(&c)
 	}
+	guardData(tx)
 	return nil
 }

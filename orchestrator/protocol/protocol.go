@@ -197,6 +197,10 @@ type Assignment struct {
 	Exclusive bool `json:",omitempty"`
 	// Volumes are the named volumes of a task that should run.
 	Volumes []TaskVolume `json:",omitempty"`
+	// Watch says where the task may write data that Volumes lacks.
+	Watch DataWatch `json:",omitzero"`
+	// Inherits is the same for tasks that pass on the files of their containers, except for the first, which has this ID.
+	Inherits string `json:",omitempty"`
 	// Fenced says that the task must not run without a lease, whatever the labels of its service are now.
 	Fenced bool `json:",omitempty"`
 	// Early says that the task is prepared while the one that it replaces may still run. A Standby has no addresses, and never starts.
@@ -367,6 +371,10 @@ type StatusUpdate struct {
 	Exposed []uint16 `json:",omitempty"`
 	// Marks are those of the volumes that the task writes to, unless its assignment has them. They are set once it starts.
 	Marks mark.Set `json:",omitempty"`
+	// Kept has the marks of the kept volumes that the node has found to have data.
+	Kept mark.Set `json:",omitempty"`
+	// Digest is that of the running image, if it is from a registry and the task names only a tag.
+	Digest string `json:",omitempty"`
 	// Claim replaces the stored one, unless it is zero.
 	Claim Claim `json:",omitzero"`
 }

@@ -43,6 +43,8 @@ type VolumeReply struct {
 	Unmarked  []string `json:",omitempty"`
 	// Forgotten names those of the removed volumes whose records are gone now.
 	Forgotten []string `json:",omitempty"`
+	// Abandoned names the kept volumes to remove as soon as no container has them.
+	Abandoned []string `json:",omitempty"`
 	// Again asks for another report soon, because the records do not match this one.
 	Again bool `json:",omitempty"`
 
@@ -56,6 +58,19 @@ type VolumeReply struct {
 	Excused bool `json:",omitempty"`
 	// Stamps are those of the only manager's volumes, for its workers to remember.
 	Stamps map[string]time.Time `json:",omitempty"`
+}
+
+// MaxKept limits the kept volumes of a task (package kept).
+const MaxKept = 64
+
+// DataWatch says which data the node of a task has to look for.
+type DataWatch struct {
+	// Volumes says that anonymous volumes, also those of the image, become kept volumes when they get data.
+	Volumes bool `json:",omitempty"`
+	// Anchor is the name of the kept volume to create when the task has written to a bind mount, or "".
+	Anchor string `json:",omitempty"`
+	// Locks says that the task becomes the server of shared storage on which it locks files.
+	Locks bool `json:",omitempty"`
 }
 
 // TaskVolume says what the managers know of a named volume of a task.
@@ -84,6 +99,8 @@ type Volume struct {
 	// Share says that it is in a directory on a network share. MayBeShare says that earlier versions take its file system for one.
 	Share      bool `json:",omitempty"`
 	MayBeShare bool `json:",omitempty"`
+	// Empty says that it is in the engine's own directory, and has no files.
+	Empty bool `json:",omitempty"`
 	// Options is a checksum of the driver and its options, or zero if they are unknown. The options may contain passwords.
 	Options uint32    `json:",omitempty"`
 	Mark    mark.Mark `json:",omitempty"`

@@ -71,6 +71,8 @@ type BackupTarget struct {
 	S3     *ObjectStore `json:",omitempty"`
 	// Password opens all repositories.
 	Password string
+	// Daily says that pinned volumes are backed up without a label. It is set when a user sets the target at level 5.
+	Daily bool `json:",omitempty"`
 }
 
 // VolumeBackup is a complete backup of one volume.

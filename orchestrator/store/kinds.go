@@ -51,8 +51,9 @@ var (
 		contentByObject: func(c *Content) []string { return one(c.ObjectID) },
 	}})
 	volumeTable = declare(traits[*Volume]{indexes: []func(*Volume) []string{
-		volumeByName: func(v *Volume) []string { return one(v.Name) },
-		volumeByNode: func(v *Volume) []string { return one(v.NodeID) },
+		volumeByName:  func(v *Volume) []string { return one(v.Name) },
+		volumeByNode:  func(v *Volume) []string { return one(v.NodeID) },
+		volumeByOwner: func(v *Volume) []string { return v.Services },
 	}})
 	volumeOpTable = declare(traits[*VolumeOp]{indexes: []func(*VolumeOp) []string{
 		volumeByName: func(o *VolumeOp) []string { return o.Volumes },
@@ -67,6 +68,7 @@ var (
 	conditionsTable    = declare(traits[*Conditions]{})
 	channelTable       = declare(traits[*Channel]{name: func(c *Channel) string { return c.Name }})
 	claimsTable        = declare(traits[*Claims]{})
+	originTable        = declare(traits[*Origin]{})
 	credentialTable    = declare(traits[*Credential]{})
 	stackTable         = declare(traits[*Stack]{})
 	trustTable         = declare(traits[*Trust]{name: func(t *Trust) string { return t.Name }})
@@ -76,7 +78,7 @@ var (
 )
 
 // Indexes of volumes. Their operations and repositories have the first one.
-const volumeByName, volumeByNode = 0, 1
+const volumeByName, volumeByNode, volumeByOwner = 0, 1, 2
 
 // Indexes of tasks.
 const (

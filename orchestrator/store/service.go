@@ -43,6 +43,18 @@ type Service struct {
 	Confined Confined `json:",omitzero"`
 	// Primary is set by the leader while the service has label.Primary.
 	Primary Primary `json:",omitzero"`
+	// Data is zero below level 5.
+	Data ServiceData `json:",omitzero"`
+}
+
+// ServiceData is what the cluster knows about the data of a service beyond its spec (package volumes).
+type ServiceData struct {
+	// Guarded says that nodes watch where its tasks write, and that its replicas share their volumes.
+	Guarded bool `json:",omitempty"`
+	// Separate says that its replicas have a copy of their volumes on each node all the same.
+	Separate bool `json:",omitempty"`
+	// Kept has the sorted keys of the kept volumes that it owns (package kept).
+	Kept []string `json:",omitempty"`
 }
 
 // Primary says which task gets the connections of a service.
@@ -188,6 +200,8 @@ type Spec struct {
 	Base uint64 `json:",omitempty"`
 	// RegistryAuth is the encoded X-Registry-Auth header to pull the image with.
 	RegistryAuth string `json:",omitempty"`
+	// Digest is that of the image with which the first task has run, if the template names only a tag.
+	Digest string `json:",omitempty"`
 }
 
 // SpecKey returns the key of a version of a service's task template.

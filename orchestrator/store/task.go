@@ -52,6 +52,9 @@ type Task struct {
 	HeldBy     string    `json:",omitempty"` // the operation on volumes for which it was stopped
 	Resumes    string    `json:",omitempty"` // the node on which it continues the work of a task that was held
 
+	// Inherits is the ID of the first of the tasks that pass the files of their containers on to this one (services/inherit.go).
+	Inherits string `json:",omitempty"`
+
 	// Dormant is set if the task was created while its service was asleep. It stays set after the start.
 	Dormant bool `json:",omitempty"`
 	// Slept is set if the task was shut down while its service was asleep. The restart policy does not apply to its end.

@@ -25,6 +25,10 @@ type Volume struct {
 	Services []string `json:",omitempty"`
 	// Released is set if the administrator has let the tasks of these services start without this copy.
 	Released bool `json:",omitempty"`
+	// Abandoned is set if this is a kept volume whose slot has gone on without it. Its node removes it.
+	Abandoned bool `json:",omitempty"`
+	// Blank is set if the copy appeared for a task that only reads it, and has had no files since.
+	Blank bool `json:",omitempty"`
 	// Stale is set if an operation has made another copy the valid one, or has not made this one valid. No task starts on it.
 	Stale bool `json:",omitempty"`
 	// Origin is the lineage of the data that was moved or restored into this copy, if any was.
@@ -81,6 +85,11 @@ func (v *View) VolumesNamed(name string) []*Volume { return volumeTable.in(v).by
 
 // VolumesOnNode returns the volumes of a node, sorted by name.
 func (v *View) VolumesOnNode(id string) []*Volume { return volumeTable.in(v).by(volumeByNode, id) }
+
+// VolumesOf returns the copies that have the data of the service with a name.
+func (v *View) VolumesOf(service string) []*Volume {
+	return volumeTable.in(v).by(volumeByOwner, service)
+}
 
 // KindVolumeOp is the kind of VolumeOp.
 const KindVolumeOp Kind = "volume-op"

@@ -88,6 +88,17 @@ func Started(t *store.Task) bool {
 	return false
 }
 
+// JobWithoutRetry reports whether a service is a job with the restart condition none.
+func JobWithoutRetry(mode swarm.ServiceMode, template *swarm.TaskSpec) bool {
+	return IsJob(mode) && template.RestartPolicy != nil && template.RestartPolicy.Condition == swarm.RestartPolicyConditionNone
+}
+
+// HadProcess reports whether a task has or had a container that may have been started.
+func HadProcess(t *store.Task) bool {
+	c := t.Status.ContainerStatus
+	return c != nil && (Started(t) || t.Status.State == swarm.TaskStateShutdown && !In(t, Standby|AheadOfData))
+}
+
 // Leased reports whether the task has the lease of its replica. It keeps it until its node has reported its end, or the lease has expired.
 func Leased(t *store.Task) bool {
 	return t.Lease != "" && (!Ended(t) || t.Status.State == swarm.TaskStateOrphaned)

@@ -7,7 +7,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Company is a group of services that have to run on one node, because volumes of single replicas link them. The first of their tasks
+// Company is a group of services that have to run on one node, because volumes link them or their replicas. The first of their tasks
 // decides for all, so it has to choose a node that suits the others.
 type Company struct {
 	// Near are the IDs of the nodes where they have data, followed by those where they have tasks.
@@ -23,7 +23,7 @@ func (c *Company) Allows(n *store.Node) bool {
 // CompanyOf returns the company of a task, or nil if it has none. It returns the same pointer for all its tasks.
 func (l Locator) CompanyOf(t *store.Task) *Company {
 	s := l.view.Service(t.ServiceID)
-	if s == nil || !HasAny(&s.Spec.TaskTemplate) || !accompanies(l.view, s) {
+	if s == nil || !Has(s) || !accompanies(l.view, s) {
 		return nil
 	}
 	if _, known := l.companies[s.ID]; !known {
@@ -59,7 +59,7 @@ func (l Locator) linkedWith(s *store.Service) []*store.Service {
 }
 
 func (l Locator) newCompany(members []*store.Service) *Company {
-	if len(members) < 2 {
+	if len(members) < 2 && !claimsJointly(l.view, members[0]) {
 		return nil
 	}
 	var c Company

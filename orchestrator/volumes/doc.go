@@ -9,6 +9,8 @@
 // missing, and its tasks wait (identity.go) until a user restores, removes or releases it (release.go). The same holds for a copy
 // with older data than the cluster knew (history.go).
 //
+// Data for which a spec names no volume gets a kept one (kept.go). Replicas that write to one volume own it together (replicas.go).
+//
 // Other services that mount a slot's volume run on its node (sharing.go), also before it exists (company.go).
 //
 // An operation (store.VolumeOp) works on a group of volumes that tasks use together (group.go). It bars tasks from their copies and

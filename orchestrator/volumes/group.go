@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
 func conflict(format string, args ...any) error {
@@ -163,6 +164,9 @@ func CheckSource(v *store.View, op *store.VolumeOp) error {
 			return conflict("%s", Loss(c))
 		case c.Remote:
 			return conflict("volume %s is not on the disk of node %s", name, host)
+		case kept.IsAnchor(name):
+			return conflict(`volume %s stands for bind mounts on node %s, which meshd does not move: `+
+				`stop the service, copy their files yourself, and run "meshctl volume release %[1]s"`, name, host)
 		}
 	}
 	for _, t := range Users(v, op.From, op.Volumes) {

@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -23,6 +24,8 @@ type Home struct {
 	Required bool
 	// Near are the IDs of nodes that the task prefers, although it would not wait for them.
 	Near []string
+	// Choices are the copies of a volume among which only a user can choose, or nil.
+	Choices []*store.Volume
 }
 
 // Missing returns a copy of a volume that a node does not have, or nil if the node has them all.
@@ -40,6 +43,8 @@ type claim int
 
 const (
 	noClaim claim = iota
+	// blank is store.Volume.Blank.
+	blank
 	// unowned is a copy that no task has used since the cluster records that.
 	unowned
 	// ofOther is a copy of another service that shares the volume.
@@ -122,7 +127,23 @@ func (l Locator) HomeOf(t *store.Task) Home {
 	if len(h.Nodes) == 0 && !h.Required {
 		return homeIn(found[:1], false)
 	}
+	if s.Data.Guarded && h.Required && len(h.Nodes) > 1 && found[0].claim != blank && slices.Contains(names, h.Volumes[0][0].Name) {
+		allowed := allowedBy(l.view, &spec.Template)
+		h.Choices = slices.DeleteFunc(slices.Clone(h.Volumes[0]), func(c *store.Volume) bool { return h.Missing(c.NodeID) != nil || !allowed(c) })
+	}
+	if len(h.Choices) < 2 {
+		h.Choices = nil
+	}
 	return h
+}
+
+// Undecided returns why a task waits for a choice, with the ways to make it. It returns "" if there is none to make.
+func (h Home) Undecided() string {
+	if h.Choices == nil {
+		return ""
+	}
+	return fmt.Sprintf("volume %s is on %d nodes (%s), and meshd cannot tell which copy has the data; add a constraint for the right node, "+
+		"or give up each of the others: meshctl volume release %[1]s --node NODE", h.Choices[0].Name, len(h.Choices), hostList(h.Choices))
 }
 
 // Misplaced reports whether a task that has a node must not run there: a copy there is stale or missing, or its data is on another node.
@@ -162,11 +183,14 @@ func (l Locator) inTransit(c *store.Volume) bool {
 	return placement.Reached(l.view.Node(c.NodeID)) && Leaving(l.view, c) != ""
 }
 
-// Incoming returns the status of a task that waits for an operation to bring the first data of its slot, or "".
+// Incoming returns the status of a task that waits for the first data of its slot, or "".
 func (l Locator) Incoming(t *store.Task) string {
 	s, spec := l.view.Service(t.ServiceID), l.view.Spec(t.ServiceID, t.SpecVersion)
 	if s == nil || spec == nil {
 		return ""
+	}
+	if name := l.awaitsReport(s); name != "" {
+		return tasklife.AwaitsVolume + name + ": the first replica has yet to show whether it is on a network share"
 	}
 	for _, name := range namesOf(s, &spec.Template, t.Slot) {
 		for _, op := range l.view.VolumeOpsOn(name) {
@@ -182,7 +206,7 @@ func (l Locator) Incoming(t *store.Task) string {
 
 // RanOn reports whether the last task in the slot of t ran on a node.
 func (l Locator) RanOn(t *store.Task, nodeID string) bool {
-	return t.Resumes == nodeID || l.previousNode(t) == nodeID
+	return t.Resumes == nodeID || l.PreviousNode(t) == nodeID
 }
 
 func homeIn(found []candidates, required bool) Home {
@@ -233,7 +257,7 @@ func (l Locator) claimOn(c *store.Volume, s *store.Service, t *store.Task, allow
 		return noClaim
 	case slices.Contains(c.Services, s.Spec.Name):
 		return own
-	case !owned && l.previousNode(t) == c.NodeID && !stray(l.view, s, c.Name, c):
+	case !owned && l.PreviousNode(t) == c.NodeID && !stray(l.view, s, c.Name, c):
 		return ofPredecessor
 	case orphaned(l.view, c):
 		return ofRemoved
@@ -243,12 +267,14 @@ func (l Locator) claimOn(c *store.Volume, s *store.Service, t *store.Task, allow
 		return ofRemoved
 	case owned:
 		return ofOther
+	case c.Blank:
+		return blank
 	}
 	return unowned
 }
 
-// previousNode returns the node of the newest task in the slot of t that had a container, or "" if there is none.
-func (l Locator) previousNode(t *store.Task) string {
+// PreviousNode returns the node of the newest task in the slot of t that had a container, or "" if there is none.
+func (l Locator) PreviousNode(t *store.Task) string {
 	last := l.previous[t.ServiceID]
 	if last == nil {
 		last = map[int]*store.Task{}

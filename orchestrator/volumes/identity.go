@@ -33,7 +33,7 @@ func lostTo(v *store.View, t *store.Task, c *store.Volume) bool {
 // renew makes a record stand for a new volume with the same name, which has backups of its own.
 func renew(c *store.Volume, m mark.Mark) {
 	c.Mark, c.Appeared = m, time.Now().UTC()
-	c.Origin, c.Missing, c.Replaced, c.Released = "", false, false, false
+	c.Origin, c.Missing, c.Replaced, c.Released, c.Abandoned = "", false, false, false, false
 	c.Written, c.WrittenBefore, c.ReturnedTo, c.NewerOn = time.Time{}, time.Time{}, time.Time{}, ""
 }
 

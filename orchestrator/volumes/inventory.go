@@ -108,6 +108,7 @@ func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) {
 			c := newCopy(name, n, v.Mark)
 			// The container of a task that is prepared ahead of its data creates an empty volume.
 			c.Remote, c.Share, c.Options, c.Stale = v.Remote, v.Share, v.Options, arrives(tx.View, name, nodeID)
+			c.Blank = v.Empty && tx.Level() >= store.Capability && onlyRead(tx.View, name, nodeID)
 			if c.Mark != "" {
 				c.Written, c.Forgotten = v.Written, !v.Written.IsZero()
 			}
@@ -124,6 +125,12 @@ func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) {
 			tx.Update(next)
 		}
 	}
+}
+
+// onlyRead reports whether tasks on a node mount a volume, and none of them writes to it.
+func onlyRead(v *store.View, name, nodeID string) bool {
+	users := Users(v, nodeID, []string{name})
+	return len(users) > 0 && !slices.ContainsFunc(users, func(t *store.Task) bool { return slices.Contains(Written(v, t), name) })
 }
 
 // reconcile returns the record of a copy after a report, or nil if the copy is forgotten. found is nil if no volume has its name.
@@ -152,6 +159,7 @@ func reconcile(v *store.View, c store.Volume, found *protocol.Volume, report pro
 	default:
 		return nil
 	}
+	c.Blank = c.Blank && found.Empty
 	c.Remote, c.Share, c.Options, c.Hostname = found.Remote, found.Share, found.Options, nodeName(v, c.NodeID)
 	return &c
 }
@@ -190,6 +198,9 @@ func replyTo(v *store.View, nodeID string, report protocol.VolumeReport) (out pr
 		wanted := slices.ContainsFunc(v.VolumesNamed(c.Name), func(o *store.Volume) bool { return len(o.Services) > 0 })
 		if wanted || installed || c.Forgotten || c.Released || c.Stale || OpOn(v, c.Name, nodeID) != nil {
 			out.Protected = append(out.Protected, c.Name)
+		}
+		if c.Abandoned && len(c.Services) == 0 && !c.Released && has != nil && OpOn(v, c.Name, nodeID) == nil {
+			out.Abandoned = append(out.Abandoned, c.Name)
 		}
 		if !owned {
 			continue

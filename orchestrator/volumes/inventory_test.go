@@ -3,7 +3,6 @@ package volumes
 import (
 	"log/slog"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/moby/moby/api/types/mount"
@@ -57,11 +56,6 @@ func TestHomeFollowsReports(t *testing.T) {
 	report("n1", data, data)
 	report("n2", data)
 	expect("with two copies that no task has used", "n1", "n2")
-	s.View(func(v *store.View) {
-		if got := Warnings(v, db, 1); len(got) != 1 || !strings.Contains(got[0], "(one, two)") {
-			t.Errorf("warnings about two copies: %q", got)
-		}
-	})
 	do(func(tx *store.Tx) { Adopt(tx, db.Spec, map[int]string{1: "n2"}) })
 	expect("after an import", "n2")
 

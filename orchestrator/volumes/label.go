@@ -2,8 +2,10 @@ package volumes
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/mount"
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -56,6 +58,18 @@ func RequireHome(c *store.Cluster) bool {
 
 // requiresHome reports whether the tasks of a service run only on the node with their volumes.
 func requiresHome(v *store.View, s *store.Service) bool {
+	return Pins(v, s) && (!loose(s) || s.Spec.Labels[label.Volume] == Pinned && !global(s))
+}
+
+// HasPinnedData reports whether a service has volumes with data that keep it on a node. Those that only hold it there are empty.
+func HasPinnedData(v *store.View, s *store.Service) bool {
+	return Has(s) && bound(v, s) && slices.ContainsFunc(OwnedBy(s, &s.Active().TaskTemplate), func(m mount.Mount) bool {
+		return !slices.Contains([]string{anchorTarget, label.AnchorTarget, label.TogetherTarget}, m.Target)
+	})
+}
+
+// Pins reports whether the labels of a service and of the swarm let volumes keep its tasks on their nodes.
+func Pins(v *store.View, s *store.Service) bool {
 	value := s.Spec.Labels[label.Volume]
 	project := label.InProject(s.Spec.TaskTemplate.ContainerSpec) && v.Cluster() != nil && v.Cluster().Spec.Labels[label.Volume] == ""
 	return value == Pinned || value != Anywhere && (project || RequireHome(v.Cluster()))

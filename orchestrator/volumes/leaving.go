@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
 // Leaving returns why a copy has to move to another node without being asked to, or "" if it does not. c may be nil.
@@ -50,6 +51,8 @@ func Unmoved(v *store.View, c *store.Volume) string {
 	for _, owner := range c.Services {
 		switch s := v.ServiceByName(owner); {
 		case s == nil || SlotVolumes(s, c.Name) == nil:
+		case slices.ContainsFunc(SlotVolumes(s, c.Name), kept.IsAnchor):
+			return "service " + owner + " has written to a bind mount, which does not move"
 		case len(devicesOf(s)) > 0:
 			return "a volume of service " + owner + " is a directory or a device of the node: " + strings.Join(devicesOf(s), ", ")
 		case SettingsOf(v, owner).Move:
@@ -68,7 +71,7 @@ func Unmoved(v *store.View, c *store.Volume) string {
 
 // devicesOf returns the directories and devices to which the volumes of a service are bound.
 func devicesOf(s *store.Service) (paths []string) {
-	for _, m := range Owned(s.Active().Mode, &s.Active().TaskTemplate) {
+	for _, m := range OwnedBy(s, &s.Active().TaskTemplate) {
 		if device := driverOf(m).Options["device"]; device != "" {
 			paths = append(paths, device)
 		}

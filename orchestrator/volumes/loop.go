@@ -5,16 +5,18 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
 // Loop records the volumes of tasks that were running before their volumes belonged to them: before an upgrade, a scale-down to one
-// replica, or a release while their node was down. It also forgets the volumes of removed nodes that no service owns. It runs on the
-// leader.
+// replica, or a release while their node was down. It also forgets the volumes of removed nodes that no service owns, and keeps
+// store.ServiceData.Kept in step with the owners. It runs on the leader.
 type Loop struct {
 	store    *store.Store
 	proposer store.Proposer
@@ -22,6 +24,8 @@ type Loop struct {
 	// services holds the services with volumes of their own. dirty holds those whose tasks have to be recorded, and tasks single ones.
 	services     map[string]*store.Service
 	dirty, tasks map[string]bool
+	// owners holds the names of the services whose kept volumes may have changed.
+	owners map[string]bool
 	// removed holds the removed nodes that may have volumes, and checkRemoved is set if one of these may have to go.
 	removed      map[string]bool
 	checkRemoved bool
@@ -38,7 +42,7 @@ func (l *Loop) Run(ctx context.Context) error { return control.Run(ctx, l.store,
 // Reset implements control.Loop.
 func (l *Loop) Reset(v *store.View) {
 	l.services, l.dirty, l.tasks = map[string]*store.Service{}, map[string]bool{}, map[string]bool{}
-	l.removed, l.checkRemoved = map[string]bool{}, true
+	l.owners, l.removed, l.checkRemoved = map[string]bool{}, map[string]bool{}, true
 	for _, s := range v.Services() {
 		l.observeService(s, false)
 	}
@@ -71,15 +75,19 @@ func (l *Loop) Observe(e store.Event) {
 		l.checkRemoved = l.checkRemoved || o.Ended()
 	case *store.Volume:
 		l.checkRemoved = l.checkRemoved || e.New != nil && len(o.Services) == 0
+		if k, is := kept.Parse(o.Name); is {
+			l.owners[k.Service] = true
+		}
 	}
 }
 
 func (l *Loop) observeService(s *store.Service, gone bool) {
-	if gone || len(Owned(s.Active().Mode, &s.Active().TaskTemplate)) == 0 {
+	l.owners[s.Spec.Name] = true
+	if gone || len(OwnedBy(s, &s.Active().TaskTemplate)) == 0 {
 		delete(l.services, s.ID)
 		return
 	}
-	if l.services[s.ID] == nil || single(s.Active().Mode) {
+	if old := l.services[s.ID]; old == nil || single(s.Active().Mode) || !slices.Equal(jointNames(old), jointNames(s)) {
 		l.dirty[s.ID] = true
 	}
 	l.services[s.ID] = s
@@ -90,6 +98,12 @@ const tasksInBatch = 50
 
 // Round implements control.Loop.
 func (l *Loop) Round(ctx context.Context) (time.Time, error) {
+	for name := range l.owners {
+		if err := store.Transact(ctx, l.store, l.proposer, func(tx *store.Tx) error { updateKept(tx, name); return nil }); err != nil {
+			return time.Time{}, err
+		}
+		delete(l.owners, name)
+	}
 	for id := range l.dirty {
 		l.store.View(func(v *store.View) {
 			for _, t := range settledTasks(v, id) {
@@ -124,6 +138,16 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 	return time.Time{}, nil
 }
 
+// updateKept stores which kept volumes a service owns, as after a release or a restore.
+func updateKept(tx *store.Tx, service string) {
+	s, keys := tx.ServiceByName(service), keysOf(tx.View, service)
+	if s != nil && s.Data.Guarded && !slices.Equal(keys, s.Data.Kept) {
+		next := *s
+		next.Data.Kept = keys
+		tx.Update(&next)
+	}
+}
+
 // settledTasks returns the tasks of a service that should run and have not ended. It returns none while a single replica has several,
 // because it is not known yet which one stays.
 func settledTasks(v *store.View, id string) []*store.Task {
@@ -146,7 +170,7 @@ func forgetRemoved(tx *store.Tx, nodes map[string]bool) bool {
 			switch {
 			case tx.Len() >= control.MaxBatch:
 				return true
-			case len(c.Services) == 0 || c.Remote:
+			case len(c.Services) == 0 || c.Remote || strings.Contains(c.Name, "."+id+".") && Disposable(tx.View, c): // of a global task
 				tx.Remove(c)
 			case inherit(tx, c):
 				tx.Remove(c)

@@ -42,7 +42,7 @@ func Exclusive(s *swarm.ServiceSpec) []mount.Mount {
 	})
 }
 
-// Owned returns the volumes of a template that belong to the slots of a service in a mode.
+// Owned returns the volumes of a template that each belong to one slot of a service in a mode. OwnedBy adds what only the store knows.
 func Owned(mode swarm.ServiceMode, template *swarm.TaskSpec) []mount.Mount {
 	if mode.Replicated == nil && mode.ReplicatedJob == nil {
 		return nil
@@ -54,10 +54,15 @@ func Owned(mode swarm.ServiceMode, template *swarm.TaskSpec) []mount.Mount {
 }
 
 // namesOf returns the names of the volumes that belong to the slot of a task.
-func namesOf(s *store.Service, template *swarm.TaskSpec, slot int) (out []string) {
+func namesOf(s *store.Service, template *swarm.TaskSpec, slot int) []string {
+	return expandAll(s, OwnedBy(s, template), slot)
+}
+
+// expandAll returns the names that the sources of mounts have in a slot.
+func expandAll(s *store.Service, mounts []mount.Mount, slot int) (out []string) {
 	var v placeholder.Values
 	v.Service.ID, v.Service.Name, v.Service.Labels, v.Task.Slot = s.ID, s.Spec.Name, s.Spec.Labels, strconv.Itoa(slot)
-	for _, m := range Owned(s.Active().Mode, template) {
+	for _, m := range mounts {
 		if slot == 0 && PerSlot(m) {
 			continue // in the first slot of a job, the template yields the ID of the node
 		}
@@ -102,6 +107,9 @@ func single(m swarm.ServiceMode) bool {
 	}
 	return m.Replicated != nil && one(m.Replicated.Replicas)
 }
+
+// Single reports whether a service has one replica at most.
+func Single(s *store.Service) bool { return single(s.Active().Mode) }
 
 // PerSlot reports whether the source of a mount is a template that uses the task's slot.
 func PerSlot(m mount.Mount) bool { return mentions(m, ".Slot") }

@@ -49,15 +49,3 @@ func TestVolumesOfASlot(t *testing.T) {
 		}
 	}
 }
-
-func TestScalingADatabaseWarns(t *testing.T) {
-	for source, want := range map[string]int{"data": 1, "data-{{.Task.Slot}}": 0} {
-		s := &store.Service{}
-		s.PreviousSpec = &swarm.ServiceSpec{Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{}}}
-		s.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(2))}
-		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: source}}}
-		if got := scaledUp(s); len(got) != want {
-			t.Errorf("volume %s: warnings %q, want %d", source, got, want)
-		}
-	}
-}

@@ -15,7 +15,7 @@ func NodeForOneOff(v *store.View, s *store.Service) string {
 	template, task := &s.Spec.TaskTemplate, firstTask(s)
 	task.Slot = 0
 	home := NewLocator(v).HomeOf(task)
-	if home.Required || !HasAny(template) && len(Writable(template)) == 0 {
+	if home.Required || !Has(s) && len(Writable(template)) == 0 {
 		return ""
 	}
 	var owned, used, others []string

@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
@@ -68,7 +69,8 @@ func Conflict(v *store.View, op *store.VolumeOp) error {
 // owns reports whether a volume belongs to a slot of a service, or may do so when the service is deployed.
 func owns(v *store.View, service, name string) bool {
 	s := v.ServiceByName(service)
-	return s == nil || SlotVolumes(s, name) != nil
+	k, isKept := kept.Parse(name)
+	return s == nil || SlotVolumes(s, name) != nil || isKept && k.Service == service
 }
 
 // Create stores a new operation, unless it is in conflict with another. The transaction must not change its volumes or op.To.

@@ -6,20 +6,26 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // Record makes the services of tasks that have started the owners of their volumes, on the nodes of these tasks. It ignores other tasks.
-// marks has what the nodes have reported, by task ID. Call it once in a transaction.
-func Record(tx *store.Tx, tasks []*store.Task, marks map[string]mark.Set) {
+// reports has what the nodes have reported, by task ID, also of the kept volumes of other tasks. Call it once in a transaction.
+func Record(tx *store.Tx, tasks []*store.Task, reports map[string]protocol.StatusUpdate) {
 	r := newRecorder(tx)
+	for id, u := range reports {
+		if t := tx.Task(id); t != nil && len(u.Kept) > 0 {
+			r.keep(t, u.Kept)
+		}
+	}
 	for _, t := range tasks {
 		s, spec := tx.Service(t.ServiceID), tx.Spec(t.ServiceID, t.SpecVersion)
 		if s != nil && spec != nil && tasklife.Wanted(t) && tasklife.Started(t) {
 			names := slices.DeleteFunc(namesOf(s, &spec.Template, t.Slot), func(name string) bool { return leaves(tx.View, s, name, t.NodeID) })
-			r.own(s.Spec.Name, names, t.NodeID, marks[t.ID])
+			r.own(s.Spec.Name, names, t.NodeID, reports[t.ID].Marks)
 		}
 	}
 	r.commit()
@@ -74,10 +80,12 @@ func Adopt(tx *store.Tx, spec swarm.ServiceSpec, nodes map[int]string) {
 type recorder struct {
 	tx      *store.Tx
 	changed map[string]map[string]*store.Volume
+	// keys has the new keys of kept volumes, by service ID.
+	keys map[string][]string
 }
 
 func newRecorder(tx *store.Tx) recorder {
-	return recorder{tx, map[string]map[string]*store.Volume{}}
+	return recorder{tx, map[string]map[string]*store.Volume{}, map[string][]string{}}
 }
 
 // own makes a service an owner of volumes on a node, and of no other copies of them.
@@ -92,6 +100,7 @@ func (r recorder) own(service string, names []string, nodeID string, marks mark.
 			continue
 		}
 		for _, c := range copies {
+			c.Abandoned = c.Abandoned || slices.Equal(c.Services, []string{service}) && Disposable(r.tx.View, c)
 			c.Services = slices.DeleteFunc(slices.Clone(c.Services), func(owner string) bool { return owner == service })
 		}
 		if copies[nodeID] == nil {
@@ -100,7 +109,7 @@ func (r recorder) own(service string, names []string, nodeID string, marks mark.
 		c := copies[nodeID]
 		c.Services = append(slices.DeleteFunc(c.Services, func(owner string) bool { return r.tx.ServiceByName(owner) == nil }), service)
 		slices.Sort(c.Services)
-		c.Released = false
+		c.Released, c.Abandoned, c.Blank = false, false, false
 		r.identify(c, marks[name])
 	}
 }
@@ -129,6 +138,11 @@ func (r recorder) copies(name string) map[string]*store.Volume {
 }
 
 func (r recorder) commit() {
+	for id, keys := range r.keys {
+		s := *r.tx.Service(id)
+		s.Data.Kept = slices.Sorted(slices.Values(slices.Concat(s.Data.Kept, keys)))
+		r.tx.Update(&s)
+	}
 	for _, copies := range r.changed {
 		for _, c := range copies {
 			switch old := r.tx.Volume(c.Name, c.NodeID); {

@@ -54,7 +54,10 @@ func claimServer(tx *store.Tx, nodeID string, in protocol.ServerClaim) (reply pr
 		return reply, conflict("the task is not assigned to this node")
 	}
 	for o := range tx.EachTaskOfService(t.ServiceID) {
-		if in.Server.Dir == "" && o.Serves != nil && o.Serves.Command == in.Server.Command {
+		if in.Server.Dir != "" || o.Serves == nil {
+			continue
+		}
+		if locks := o.Serves.Name == database.Locker; locks && WatchOf(tx.View, t).Locks || !locks && o.Serves.Command == in.Server.Command {
 			in.Server = o.Serves.Server
 		}
 	}
@@ -69,7 +72,7 @@ func claimServer(tx *store.Tx, nodeID string, in protocol.ServerClaim) (reply pr
 	next.Serves = &database.Claim{Server: in.Server, Data: fmt.Sprintf("%.16x", sha256.Sum256([]byte(data))), OwnDisk: in.OwnDisk}
 	for o := range tx.EachTask() {
 		sameReplica := o.ServiceID == t.ServiceID && o.Slot == t.Slot && (t.Slot > 0 || o.NodeID == nodeID)
-		same := o.ID != t.ID && o.Serves != nil && o.Serves.Data == next.Serves.Data && (sameReplica || !o.Serves.OwnDisk && !in.OwnDisk)
+		same := o.ID != t.ID && o.Serves != nil && o.Serves.Data == next.Serves.Data && (sameReplica || o.Serves.Sole() && next.Serves.Sole())
 		if same && MayServe(tx.View, o) && (!in.Running || tasklife.Started(o)) {
 			reply = protocol.ServerReply{
 				Server: in.Server, Holder: o.ID + " on node " + nodeName(tx.View, o.NodeID), Stopping: !tasklife.Wanted(o),

@@ -52,7 +52,7 @@ func common(v *store.View, s *store.Service) []string {
 func indexSharers(v *store.View) map[string][]*store.Service {
 	out := map[string][]*store.Service{}
 	for _, s := range v.Services() {
-		if HasAny(&s.Spec.TaskTemplate) && bound(v, s) {
+		if Has(s) && bound(v, s) {
 			for _, name := range common(v, s) {
 				out[name] = append(out[name], s)
 			}
@@ -97,7 +97,7 @@ func (l Locator) followed(t *store.Task, own []string) (found []candidates, near
 		copies := slices.DeleteFunc(slices.Clone(l.ownedCopies(name)), func(c *store.Volume) bool { return !allowed(c) })
 		copies = prefer(copies, func(c *store.Volume) bool { return slices.Contains(c.Services, s.Spec.Name) })
 		copies = prefer(copies, func(c *store.Volume) bool { return anchors(v, c) })
-		copies = prefer(copies, func(c *store.Volume) bool { return c.NodeID == l.previousNode(t) })
+		copies = prefer(copies, func(c *store.Volume) bool { return c.NodeID == l.PreviousNode(t) })
 		if len(copies) == 0 {
 			copies = l.promised(name, t)
 		}
@@ -107,7 +107,7 @@ func (l Locator) followed(t *store.Task, own []string) (found []candidates, near
 		switch c := copies[0]; {
 		case accompanies(v, s) && (len(c.Services) == 0 || anchors(v, c) || l.hasHeir(c) || label.InProject(s.Spec.TaskTemplate.ContainerSpec)):
 			if l.keeps(t, name) {
-				near = append(near, l.previousNode(t))
+				near = append(near, l.PreviousNode(t))
 			} else {
 				found = append(found, candidates{ofOther, copies})
 			}
@@ -115,7 +115,7 @@ func (l Locator) followed(t *store.Task, own []string) (found []candidates, near
 			if t.Hook() || l.holder(s, c.NodeID) == t.Slot {
 				near = append(near, c.NodeID)
 			}
-		case bound(v, s) && (single(s.Active().Mode) || l.previousNode(t) == c.NodeID): // the owner was scaled up, or removed
+		case bound(v, s) && (single(s.Active().Mode) || l.PreviousNode(t) == c.NodeID): // the owner was scaled up, or removed
 			near = append(near, c.NodeID)
 		case belongsTo(v, s, c) && l.holder(s, c.NodeID) == t.Slot: // it was renamed and scaled up
 			near = append(near, c.NodeID)
@@ -126,7 +126,7 @@ func (l Locator) followed(t *store.Task, own []string) (found []candidates, near
 
 // keeps reports whether the last task in a slot had a separate copy of a volume that may hold data.
 func (l Locator) keeps(t *store.Task, name string) bool {
-	c := l.view.Volume(name, l.previousNode(t))
+	c := l.view.Volume(name, l.PreviousNode(t))
 	if c == nil || c.Released || c.Stale || len(c.Services) > 0 {
 		return false
 	}
@@ -134,7 +134,7 @@ func (l Locator) keeps(t *store.Task, name string) bool {
 	return c.Appeared.IsZero() || age > firstDeploy && slices.Contains(Written(l.view, t), name)
 }
 
-// promised returns the copy of a volume that the task of another service is about to own, if t may join it. The copy is not stored.
+// promised returns the copy of a volume that the task of another service or slot is about to own, if t may join it. The copy is not stored.
 func (l Locator) promised(name string, t *store.Task) []*store.Volume {
 	v := l.view
 	if !accompanies(v, v.Service(t.ServiceID)) {
@@ -142,7 +142,7 @@ func (l Locator) promised(name string, t *store.Task) []*store.Volume {
 	}
 	allowed := allowedBy(v, &v.Spec(t.ServiceID, t.SpecVersion).Template)
 	for _, s := range l.sharers()[name] {
-		if s.ID == t.ServiceID || !claims(v, s, name) {
+		if s.ID == t.ServiceID && !slices.Contains(jointNames(s), name) || !claims(v, s, name) {
 			continue
 		}
 		for _, id := range nodesOf(v, s, []string{name}) {
@@ -172,7 +172,7 @@ func (l Locator) holder(s *store.Service, nodeID string) int {
 	key := [2]string{s.ID, nodeID}
 	if _, known := l.holders[key]; !known {
 		distance := func(t *store.Task) int {
-			return slices.Index([]bool{t.NodeID == nodeID, t.NodeID == "" && l.previousNode(t) == nodeID, t.NodeID == "", true}, true)
+			return slices.Index([]bool{t.NodeID == nodeID, t.NodeID == "" && l.PreviousNode(t) == nodeID, t.NodeID == "", true}, true)
 		}
 		tasks := slices.DeleteFunc(l.view.TasksOfService(s.ID), func(t *store.Task) bool { return !tasklife.Wanted(t) || t.Hook() })
 		if len(tasks) == 0 {

@@ -21,7 +21,8 @@ func MountsOf(v *store.View, op *store.VolumeOp) map[string]mount.Mount {
 	}
 	out := map[string]mount.Mount{}
 	for _, t := range slices.Backward(tasks) {
-		spec := v.Service(t.ServiceID).Active().TaskTemplate.ContainerSpec
+		s := v.Service(t.ServiceID)
+		spec := WithKept(s, &s.Active().TaskTemplate).ContainerSpec
 		if spec == nil {
 			continue
 		}

@@ -29,11 +29,11 @@ func portable(v *store.View, t *store.Task) []string {
 }
 
 func mounted(v *store.View, t *store.Task, include func(mount.Mount) bool) (out []string) {
-	spec := v.Spec(t.ServiceID, t.SpecVersion)
-	if spec == nil || spec.Template.ContainerSpec == nil {
+	template := TemplateOf(v, t)
+	if template == nil || template.ContainerSpec == nil {
 		return nil
 	}
-	for _, m := range spec.Template.ContainerSpec.Mounts {
+	for _, m := range template.ContainerSpec.Mounts {
 		if !lasting(m) || !include(m) {
 			continue
 		}
@@ -48,6 +48,9 @@ func mounted(v *store.View, t *store.Task, include func(mount.Mount) bool) (out 
 func HasAny(template *swarm.TaskSpec) bool {
 	return template.ContainerSpec != nil && slices.ContainsFunc(template.ContainerSpec.Mounts, lasting)
 }
+
+// Has is HasAny for the newest version of a service, with its kept volumes.
+func Has(s *store.Service) bool { return len(s.Data.Kept) > 0 || HasAny(&s.Spec.TaskTemplate) }
 
 func lasting(m mount.Mount) bool {
 	d := driverOf(m)

@@ -36,6 +36,9 @@ func (c composeStack) with(cmd *cobra.Command, fn func(context.Context, projects
 	cmd.DisableFlagsInUseLine = true
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name, err := c.project.Name(cmd.Context())
+		if err == nil {
+			err = c.project.CheckOrigin(cmd.Context(), c.cli.Client())
+		}
 		if err != nil {
 			return err
 		}

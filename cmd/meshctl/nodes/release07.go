@@ -3,13 +3,26 @@ package nodes
 // This file has what a peer of release 0.7 still needs. Release 0.9 deletes it.
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
 // previousRelease is the release from which a rolling upgrade works.
@@ -60,6 +73,83 @@ func unpinnedVolumes(s survey) []string {
 	slices.Sort(names)
 	return []string{"tasks of " + strings.Join(names, ", ") + " will wait for the node with their volumes, instead of starting elsewhere " +
 		`with empty ones; give caches the label mesh.volume=anywhere, and then run "meshctl swarm update --volumes pinned"`}
+}
+
+// newlyPinned finds the services that will no longer fail over, because of data that 0.7 does not count.
+func newlyPinned(s survey) (found []string) {
+	for _, service := range s.services {
+		spec, value := &service.Spec, cmp.Or(service.Spec.Labels[label.Volume], s.labels[label.Volume])
+		c := spec.TaskTemplate.ContainerSpec
+		if c == nil || spec.Mode.Replicated == nil || value == volumes.Anywhere || label.InProject(c) {
+			continue
+		}
+		if why := s.pinOf(spec); why != "" {
+			found = append(found, "service "+spec.Name+" will wait for its node instead of failing over, "+why+
+				"; if that data is disposable, give it the label mesh.volume=anywhere")
+		}
+	}
+	slices.Sort(found)
+	return found
+}
+
+// pinOf says what will keep a service on its node, unless a named volume does so already.
+func (s survey) pinOf(spec *swarm.ServiceSpec) string {
+	mounts, single := spec.TaskTemplate.ContainerSpec.Mounts, elastic.Replicas(spec) <= 1
+	if joint := volumes.Joint(spec); len(joint) > 0 {
+		return "with all replicas, because they write to volume " + joint[0].Source + ", unless that is split already"
+	}
+	if len(volumes.Owned(spec.Mode, &spec.TaskTemplate)) > 0 {
+		return ""
+	}
+	for _, m := range mounts {
+		switch {
+		case kept.MayBindData(m) && (single || volumes.PerSlot(m)):
+			return "once it has written to " + m.Source
+		case single && m.Type == mount.TypeVolume && m.Source != "" && !m.ReadOnly && !volumes.HasAny(&spec.TaskTemplate):
+			return "if it locks files in volume " + m.Source
+		}
+	}
+	targets := kept.Targets(s.declared[spec.Name], mounts)
+	if single && len(targets) > 0 {
+		return "once it has written to the volume at " + targets[0]
+	}
+	return ""
+}
+
+// declaredVolumes returns the VOLUMEs of the images of single replicas, by service. Only the node of a task may have its image.
+func declaredVolumes(ctx context.Context, api client.APIClient, services []swarm.Service) (map[string]map[string]struct{}, error) {
+	tasks, err := api.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("desired-state", "running")})
+	if err != nil {
+		return nil, err
+	}
+	declared := map[string]map[string]struct{}{}
+	for _, t := range tasks.Items {
+		i := slices.IndexFunc(services, func(s swarm.Service) bool { return s.ID == t.ServiceID })
+		if i < 0 || t.Slot == 0 || elastic.Replicas(&services[i].Spec) > 1 || t.Status.ContainerStatus == nil {
+			continue
+		}
+		name, c := services[i].Spec.Name, container.InspectResponse{}
+		err := meshapi.New(api).Get(ctx, meshapi.NodesPath+t.NodeID+"/containers/"+t.Status.ContainerStatus.ContainerID+"/json", nil, &c)
+		if err != nil && !errdefs.IsNotFound(err) {
+			return nil, fmt.Errorf("check the volumes of service %s: %w", name, err)
+		}
+		if c.Config != nil {
+			declared[name] = c.Config.Volumes
+		}
+	}
+	return declared, nil
+}
+
+// jobsWithoutRetry finds the jobs that will no longer be repeated after the loss of a node.
+func jobsWithoutRetry(s survey) (found []string) {
+	for _, service := range s.services {
+		if tasklife.JobWithoutRetry(service.Spec.Mode, &service.Spec.TaskTemplate) {
+			found = append(found, "job "+service.Spec.Name+" will fail instead of running again if its node is lost; "+
+				"if a second run does no harm, give it the restart condition on-failure")
+		}
+	}
+	slices.Sort(found)
+	return found
 }
 
 // unlimitedLogs finds a cluster that has not chosen a log limit.

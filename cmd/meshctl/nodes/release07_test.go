@@ -1,11 +1,13 @@
 package nodes
 
 import (
+	"context"
 	"strings"
 	"testing"
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/connect"
 	"github.com/meshd/meshd/meshd/report"
@@ -105,4 +107,8 @@ func TestUpgradeStopsForChangedDefaults(t *testing.T) {
 			}
 		})
 	}
+}
+
+func (f *fakeSwarm) TaskList(context.Context, client.TaskListOptions) (r client.TaskListResult, _ error) {
+	return r, nil
 }

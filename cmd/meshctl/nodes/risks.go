@@ -24,11 +24,13 @@ var (
 	// blockers find what would keep the new daemon from starting. --force does not override them.
 	blockers = []check{removedFlags}
 	// risks has one check for each default that this release changes, if the change can harm a running service.
-	risks = []check{unpinnedVolumes, unlimitedLogs, ignoredUserChains}
+	risks = []check{unpinnedVolumes, newlyPinned, jobsWithoutRetry, unlimitedLogs, ignoredUserChains}
 )
 
 // survey describes a cluster before its upgrade.
 type survey struct {
+	// declared is the result of declaredVolumes.
+	declared map[string]map[string]struct{}
 	// labels are those of the swarm.
 	labels   map[string]string
 	services []swarm.Service
@@ -144,6 +146,10 @@ func takeSurvey(ctx context.Context, api client.APIClient, nodes []swarm.Node, l
 	s := survey{labels: cluster.Swarm.Spec.Labels, services: services.Items}
 	if err := meshapi.New(api).Get(ctx, report.ProblemsPath, nil, &s.problems); err != nil {
 		return s, fmt.Errorf("list the problems: %w", err)
+	}
+	s.declared, err = declaredVolumes(ctx, api, s.services)
+	if err != nil {
+		return s, err
 	}
 	var dataPlanes report.Checks
 	if err := meshapi.New(api).Get(ctx, report.NetPath+"checks", nil, &dataPlanes); err != nil {

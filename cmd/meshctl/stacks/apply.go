@@ -24,6 +24,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/stopped"
 )
 
 // When a deploy asks the registry for the digest of an image.
@@ -291,6 +292,8 @@ func (s *sender) sendService(ctx context.Context, service Service, old swarm.Ser
 	}
 	task.ForceUpdate = old.Spec.TaskTemplate.ForceUpdate
 	if service.Recreate {
+		task.ForceUpdate = stopped.Recreate(task.ForceUpdate)
+	} else if service.Restart {
 		task.ForceUpdate++
 	}
 	kept := s.Resolve != ResolveAlways && keepImage(service, old.Spec)

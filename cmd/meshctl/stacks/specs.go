@@ -20,8 +20,8 @@ type Specs struct {
 // Service is a service of a stack. It refers to secrets and configs by name only.
 type Service struct {
 	swarm.ServiceSpec
-	// Recreate replaces the tasks even if nothing has changed.
-	Recreate bool
+	// Restart replaces the tasks even if nothing has changed. Recreate also gives them the files of their image again.
+	Restart, Recreate bool
 	// BoundOnHost is set if a port in mode host has an address.
 	BoundOnHost bool
 }

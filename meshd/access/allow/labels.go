@@ -119,7 +119,9 @@ func (c *check) serviceLabel(key, value string) {
 	case label.Schedule:
 		c.interval(key, value, minJobInterval)
 	case label.Backup:
-		c.interval(key, value, minBackupInterval)
+		if !label.IsOff(value) {
+			c.interval(key, value, minBackupInterval)
+		}
 	case label.VIP:
 		c.virtualIPs(value)
 	case label.After: // it would wait for ever; see store.Confined

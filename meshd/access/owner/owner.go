@@ -28,6 +28,8 @@ func Of(v *store.View, o store.Object) string {
 		return o.Spec.Labels[store.StackLabel]
 	case *store.Deploy:
 		return o.Stack
+	case *store.Origin:
+		return o.Stack
 	case *store.Revision:
 		return o.Spec.Labels[store.StackLabel]
 	case *store.Content:

@@ -34,6 +34,7 @@ var audiences = map[store.Kind]audience{
 	store.KindService: itsStack, store.KindSpec: itsStack, store.KindTask: itsStack, store.KindNetwork: itsStack,
 	store.KindSecret: itsStack, store.KindConfig: itsStack, store.KindContent: itsStack, store.KindImage: itsStack,
 	store.KindDeploy: itsStack, store.KindRevision: itsStack, store.KindStack: itsStack, store.KindClaims: itsStack,
+	store.KindOrigin: itsStack,
 	store.KindVolume: itsStack, store.KindVolumeOp: itsStack, store.KindRepository: itsStack,
 	store.KindProblem: itsStack, store.KindSilence: itsStack, store.KindDevice: itsStack,
 

@@ -72,6 +72,8 @@ func (w write) check(e store.Event) error {
 		}
 	case *store.Deploy, *store.Revision:
 		return Need(w.user, access.Operator, owner.Of(w.v, o), "recording a deploy")
+	case *store.Origin:
+		return Need(w.user, access.Deployer, o.Stack, "a deploy")
 	case *store.Image: // package pinning decides which image gets the name
 		if allow.HasRepository(w.v, w.user, o.Repository) {
 			return w.user.Require(access.Deploy, "recording an image")

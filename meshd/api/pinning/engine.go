@@ -43,7 +43,6 @@ func (p *Pinner) inspect(ctx context.Context, ref string) (*ownImage, error) {
 	if err := p.engine.Image(ctx, ref, own); err != nil {
 		return nil, err
 	}
-	p.noteVolumes(own)
 	return own, nil
 }
 

@@ -48,8 +48,6 @@ type Pinner struct {
 
 	mu      sync.Mutex
 	choices map[choiceKey]choice
-	// declared has the volumes of inspected images, by digest.
-	declared map[string]map[string]struct{}
 }
 
 // New returns a Pinner.

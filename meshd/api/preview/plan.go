@@ -102,7 +102,7 @@ func (s states) tasks(p *report.ObjectPlan, id string) {
 
 // volumeNotes names the volumes that the tasks of a service have to wait for. The simulation copies none.
 func (s states) volumeNotes(service string) (notes []string) {
-	if next := s.after.ServiceByName(service); next == nil || !volumes.HasAny(&next.Spec.TaskTemplate) {
+	if next := s.after.ServiceByName(service); next == nil || !volumes.Has(next) {
 		return nil
 	}
 	for _, c := range s.after.Volumes() {

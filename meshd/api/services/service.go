@@ -128,7 +128,6 @@ func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
-	notes = append(notes, h.Images.MountWarnings(r.Context(), c, &want)...)
 	notes = append(notes, scaleNotes(c, &want, false)...)
 	notes = append(notes, wire.Warnings(w)...)
 	wire.Reply(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: id, Warnings: slices.Concat(warnings(r.Context(), c, &want), notes, imageWarnings(&want, failed))})

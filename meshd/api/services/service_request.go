@@ -49,7 +49,7 @@ func warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out 
 			}
 		}
 		if stored := v.ServiceByName(s.Name); stored != nil {
-			current = &stored.Spec
+			current, s = &stored.Spec, volumes.SpecWithKept(stored, s)
 			out = append(out, spec.ServiceWarnings(v, &stored.Spec)...)
 			out = append(out, spec.ZoneWarnings(v, &stored.Spec)...)
 			out = append(out, elastic.IdleWarnings(v, &stored.Spec)...)

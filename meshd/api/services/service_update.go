@@ -102,9 +102,6 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
-	if !ch.Rollback && !operated {
-		notes = append(notes, h.Images.MountWarnings(r.Context(), c, &ch.Spec)...)
-	}
 	if !ch.Rollback {
 		notes = append(notes, scaleNotes(c, &ch.Spec, ch.ByHand)...)
 	}

@@ -57,6 +57,8 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodDelete, report.DraftsPath+"*", h.removeDraft, access.Deploy),
 		wire.NewRoute(http.MethodPost, report.StacksPath+"*/check", member.OnManager(h.Node, h.check), access.Deploy),
 		wire.NewRoute(http.MethodGet, report.StacksPath+"*/history", member.OnManager(h.Node, h.history), access.View),
+		wire.NewRoute(http.MethodGet, report.StacksPath+"*/origin", member.OnManager(h.Node, origin), access.Deploy),
+		wire.NewRoute(http.MethodPost, report.StacksPath+"*/origin", member.OnManager(h.Node, setOrigin), access.Deploy),
 		wire.NewRoute(http.MethodPost, report.StacksPath+"*/rollback", member.OnManager(h.Node, h.rollback), access.Operate),
 	}
 }

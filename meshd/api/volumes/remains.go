@@ -121,7 +121,7 @@ func templatesOn(v *store.View, n *store.Node) map[*swarm.TaskSpec]string {
 	out := map[*swarm.TaskSpec]string{}
 	for _, t := range v.TasksOnNode(n.ID) {
 		if s, spec := v.Service(t.ServiceID), v.Spec(t.ServiceID, t.SpecVersion); s != nil && spec != nil {
-			out[&spec.Template] = s.Spec.Name
+			out[volumes.WithKept(s, &spec.Template)] = s.Spec.Name
 		}
 	}
 	for _, s := range v.Services() {
@@ -173,6 +173,8 @@ func restingVolume(v *store.View, c *store.Volume, obstacle string) report.Remna
 		return report.Remnant{Reason: "it was released", Spare: true}
 	case len(c.Services) == 0:
 		return report.Remnant{Reason: `it belongs to no replica; "meshctl volume move" moves it`, Spare: true}
+	case volumes.Disposable(v, c):
+		return report.Remnant{Reason: "its replica goes on without it", Spare: true}
 	case volumes.Leaving(v, c) != "":
 		return report.Remnant{Reason: cmp.Or(obstacle, "waiting for its turn"), Leaving: obstacle == ""}
 	}

@@ -15,28 +15,24 @@ import (
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
-// These paths of a node return the names of the remains that no manager has a record of.
-const containersPath, unmountedPath = "/mesh/net/containers", "/mesh/net/unmounted"
+// containersPath returns the names of a node's containers that no manager has a record of.
+const containersPath = "/mesh/net/containers"
 
-// A manager waits askTimeout for these names, and shows maxNames of each kind.
+// A manager waits askTimeout for these names, and shows maxNames.
 const askTimeout, maxNames = 10 * time.Second, 100
 
-// askForRemains asks a node for its plain containers, and for the data that tasks have left in volumes of their images.
+// askForRemains asks a node for its plain containers.
 func askForRemains(ctx context.Context, nodes http.RoundTripper, node string) (out []report.Remnant) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	for _, list := range []struct{ path, subject, kind, reason string }{
-		{containersPath, "containers", report.RemnantContainer, "it belongs to no service"},
-		{unmountedPath, "volumes of images", report.RemnantAnonymous, "data in a VOLUME of the image, which does not move"},
-	} {
-		var names []string
-		if err := tunnel.Get(ctx, nodes, node, list.path, &names); err != nil {
-			out = append(out, report.Remnant{Kind: report.RemnantUnknown, Name: list.subject, Reason: err.Error(), Spare: true})
-			continue
-		}
-		for _, name := range names[:min(len(names), maxNames)] {
-			out = append(out, report.Remnant{Kind: list.kind, Name: fmt.Sprintf("%.200s", name), Reason: list.reason, Spare: true})
-		}
+	var names []string
+	if err := tunnel.Get(ctx, nodes, node, containersPath, &names); err != nil {
+		return []report.Remnant{{Kind: report.RemnantUnknown, Name: "containers", Reason: err.Error(), Spare: true}}
+	}
+	for _, name := range names[:min(len(names), maxNames)] {
+		out = append(out, report.Remnant{
+			Kind: report.RemnantContainer, Name: fmt.Sprintf("%.200s", name), Reason: "it belongs to no service", Spare: true,
+		})
 	}
 	return out
 }
@@ -61,22 +57,5 @@ func (h Handlers) ownContainers(w http.ResponseWriter, r *http.Request) error {
 	}
 	slices.Sort(names)
 	wire.ReplyList(w, names)
-	return nil
-}
-
-// ownUnmounted returns SERVICE:PATH for each volume of an image on this node that a task has written to.
-func (h Handlers) ownUnmounted(w http.ResponseWriter, r *http.Request) error {
-	var names []string
-	if h.UnmountedData != nil {
-		all, err := h.UnmountedData(r.Context())
-		if err != nil {
-			return err
-		}
-		for _, d := range all {
-			names = append(names, d.Service+":"+d.Path)
-		}
-	}
-	slices.Sort(names)
-	wire.ReplyList(w, slices.Compact(names))
 	return nil
 }

@@ -2,7 +2,6 @@
 package volumes
 
 import (
-	"context"
 	"net/http"
 
 	"github.com/meshd/meshd/meshd/access"
@@ -11,7 +10,6 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/volumes/archive"
-	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
 // Handlers handles the requests about the data in volumes.
@@ -19,8 +17,6 @@ type Handlers struct {
 	Node     member.Node
 	Engine   *engine.Engine
 	Archives *archive.Streams
-	// UnmountedData may be nil.
-	UnmountedData func(context.Context) ([]unmounted.Data, error)
 }
 
 // Routes returns the routes of all handlers.
@@ -42,7 +38,6 @@ func (h Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodGet, report.RemainsPath+"*", member.OnManager(h.Node, listRemains), access.Administer),
 		wire.NewRoute(http.MethodGet, report.MembersPath, member.OnManager(h.Node, listMembers), access.View),
 		wire.NewRoute(http.MethodGet, containersPath, h.ownContainers, access.Administer),
-		wire.NewRoute(http.MethodGet, unmountedPath, h.ownUnmounted, access.Administer),
 		wire.NewRoute(http.MethodGet, report.VolumeOpsPath, member.OnManager(h.Node, listOperations), access.View),
 		wire.NewRoute(http.MethodGet, report.VolumeOpsPath+"/*", member.OnManager(h.Node, inspectOperation), access.View),
 		wire.NewRoute(http.MethodPost, report.VolumeOpsPath+"/*/cancel", member.OnManager(h.Node, cancelOperation), access.Deploy),

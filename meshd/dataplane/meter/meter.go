@@ -12,7 +12,6 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -49,8 +48,8 @@ type Config struct {
 	CPU func(service string) (float64, int)
 	// Held returns the number of connections that wait for a service.
 	Held func(service string) int
-	// Fit reports whether a task listens on no TCP port, and at which paths it has filled anonymous volumes.
-	Fit func(task string) (deaf bool, filled []string, _ error)
+	// Deaf reports whether a task listens on no TCP port.
+	Deaf func(task string) (bool, error)
 	// File keeps the open connections that the load balancer has forgotten.
 	File   string
 	Logger *slog.Logger
@@ -207,13 +206,11 @@ func (m *Meter) review(v agent.View, id string, u *demand.Use) error {
 		if t.Task.ServiceID != id || !agent.MaySleep(t) || t.Task.DesiredState != swarm.TaskStateRunning {
 			continue
 		}
-		deaf, filled, err := m.cfg.Fit(t.Task.ID)
+		deaf, err := m.cfg.Deaf(t.Task.ID)
 		if err != nil {
 			return err
 		}
-		if u.Deaf = u.Deaf || deaf; len(filled) > 0 {
-			u.Anonymous, u.Idle = strings.Join(filled, " and "), 0
-		}
+		u.Deaf = u.Deaf || deaf
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func newNode(t *testing.T) *node {
 		Proxies:   func(context.Context) ([]map[string]web.Use, error) { return n.proxies, nil },
 		CPU:       func(string) (float64, int) { return 0, 0 },
 		Held:      func(string) int { return 0 },
-		Fit:       func(string) (bool, []string, error) { return true, []string{"/data"}, nil },
+		Deaf:      func(string) (bool, error) { return true, nil },
 	})
 	n.began = n.began.Add(-time.Hour)
 	n.set(1, db(false))
@@ -280,8 +280,8 @@ func TestFilledVolumeAlsoStopsEarlierLeaders(t *testing.T) {
 	own := protocol.Assignment{Task: swarm.Task{ID: "a", ServiceID: "db", DesiredState: swarm.TaskStateRunning}}
 	own.Service.Labels = db(true).Services[0].Labels
 	n.view.Tasks = []protocol.Assignment{own}
-	if u := n.use(true); u.Idle != 0 || u.Anonymous != "/data" || !u.Deaf {
-		t.Errorf("got %+v, want no idle time and both reasons", u)
+	if u := n.use(true); !u.Deaf {
+		t.Errorf("got %+v, want a task that is deaf", u)
 	}
 }
 

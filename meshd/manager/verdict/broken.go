@@ -73,6 +73,6 @@ func replacesData(v *store.View, s *store.Service) bool {
 	return s.Stack() != "" && slices.ContainsFunc(v.Services(), func(o *store.Service) bool {
 		u := o.UpdateStatus
 		replaced := u != nil && u.StartedAt != nil && s.UpdateStatus.StartedAt.Sub(*u.StartedAt) < likelyWithData
-		return replaced && o.Stack() == s.Stack() && image(o) != image(s) && len(volumes.Writable(&o.Spec.TaskTemplate)) > 0
+		return replaced && o.Stack() == s.Stack() && image(o) != image(s) && len(volumes.Writable(volumes.WithKept(o, &o.Spec.TaskTemplate))) > 0
 	})
 }

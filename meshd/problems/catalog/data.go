@@ -10,7 +10,7 @@ const (
 	// VolumeMissing means that a node no longer has a volume that held the data of a service.
 	// Remedy: Restore a backup with `meshctl volume restore`, or start empty with `meshctl volume release`.
 	VolumeMissing = "volume_missing"
-	// VolumeSplit means that services use volumes of the same name on different nodes, and so see different files.
+	// VolumeSplit means that services or replicas use volumes of the same name on different nodes, and so see different files.
 	// Remedy: If they should share the files, let them run on one node. Otherwise, keep them apart with constraints.
 	VolumeSplit = "volume_split"
 	// VolumeOutdated means that a volume has older data than the cluster knew, as after its node was restored from a snapshot.
@@ -48,6 +48,9 @@ const (
 	// BackupTarget means that the backups of several services fail, probably because of their target.
 	// Remedy: Make sure that there is a target, that the managers reach it, and that it has room.
 	BackupTarget = "backup_target"
+	// SingleCopy means that volumes keep services on their nodes, and get no regular backups.
+	// Remedy: Set a target with `meshctl volume target set`. A service whose data is disposable takes the label `mesh.backup=off`.
+	SingleCopy = "single_copy"
 	// PasswordUnsaved means that only the cluster may have the password of the volume backups, so they would be lost with it.
 	// Remedy: Print it with `meshctl volume target password`, and keep it outside of the cluster.
 	PasswordUnsaved = "password_unsaved"

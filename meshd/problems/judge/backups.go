@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
@@ -48,14 +49,35 @@ func judgePassword(q *inquiry) {
 }
 
 func keepsBackups(s *store.Service) bool {
-	return schedule.Scheduled(s) || s.Spec.Labels[label.BackupKeep] != ""
+	return s.Spec.Labels[label.Backup]+s.Spec.Labels[label.BackupKeep] != "" || volumes.Has(s)
+}
+
+// judgeSingleCopy says once that pinned volumes get no backups.
+func judgeSingleCopy(q *inquiry) {
+	q.reads(store.KindCluster)
+	target := q.Cluster().BackupTarget
+	if q.Level() < store.Capability || target != nil && target.Daily {
+		return
+	}
+	q.reads(store.KindVolume)
+	if !slices.ContainsFunc(q.Services(), func(s *store.Service) bool {
+		return s.Spec.Labels[label.Backup] == "" && volumes.HasPinnedData(q.View, s) &&
+			slices.ContainsFunc(q.VolumesOf(s.Spec.Name), func(c *store.Volume) bool { return !c.Remote })
+	}) {
+		return
+	}
+	advice := "`meshctl volume target set` with a folder or a bucket starts daily backups"
+	if target != nil {
+		advice = "`meshctl volume target set` with the present target starts daily backups for all services"
+	}
+	q.note(OfCluster(), "backup", catalog.SingleCopy, "the data in volumes has a single copy, which is lost with the disk of its node", advice)
 }
 
 // judgeVolumeHealth judges the backups of volumes, and the operations on them.
 func judgeVolumeHealth(q *inquiry) {
 	q.reads(store.KindCluster, store.KindRepository, store.KindVolumeOp)
 	for _, s := range q.Services() {
-		if keepsBackups(s) {
+		if schedule.Scheduled(q.View, s) || s.Spec.Labels[label.BackupKeep] != "" {
 			q.reads(store.KindNode, store.KindVolume)
 			q.readsTasks(s)
 		}

@@ -42,7 +42,7 @@ func failureOf(v *store.View, s *store.Service, t *store.Task) failure {
 	if spec := v.Spec(t.ServiceID, t.SpecVersion); spec != nil {
 		template = &spec.Template
 	}
-	f.keepsData = len(volumes.Writable(template)) > 0
+	f.keepsData = len(volumes.Writable(volumes.WithKept(s, template))) > 0
 	if c := template.ContainerSpec; c != nil {
 		f.image = c.Image
 	}

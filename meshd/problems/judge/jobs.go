@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/moby/moby/api/types/swarm"
-
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 
@@ -39,7 +37,6 @@ func (sc *serviceCase) overdueJob() *Finding {
 
 // hasUnknownResult reports whether a job has given up a task that must not run twice. A node that returns replaces the task's status.
 func (sc *serviceCase) hasUnknownResult(t *store.Task) bool {
-	p := sc.service.Spec.TaskTemplate.RestartPolicy
-	once := tasklife.IsJob(sc.service.Spec.Mode) && p != nil && p.Condition == swarm.RestartPolicyConditionNone
+	once := tasklife.JobWithoutRetry(sc.service.Spec.Mode, &sc.service.Spec.TaskTemplate) && sc.Level() >= store.Capability
 	return t.Why().Has(reasons.ResultUnknown) || once && tasklife.In(t, tasklife.GivenUp)
 }

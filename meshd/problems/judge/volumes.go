@@ -2,10 +2,12 @@ package judge
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
 
 	"github.com/meshd/meshd/meshd/problems/catalog"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -15,7 +17,7 @@ import (
 const checkVolumes, itemData = "volumes", "data"
 
 func hasVolumes(s *store.Service) bool {
-	return volumes.HasAny(&s.Spec.TaskTemplate) || volumes.HasAny(&s.Active().TaskTemplate)
+	return volumes.Has(s) || volumes.HasAny(&s.Active().TaskTemplate)
 }
 
 func hasMounts(s *store.Service) bool {
@@ -69,6 +71,19 @@ func judgeData(q *inquiry) {
 	q.guardAdvice()
 	for _, f := range q.found {
 		f.Advice = volumeCommand.ReplaceAllString(f.Advice, "$1`$2`")
+	}
+}
+
+func hasSeparateCopies(s *store.Service) bool { return s.Data.Separate && volumes.Has(s) }
+
+// judgeReplicaCopies reports replicas that had separate copies of a volume before the cluster kept them together.
+func judgeReplicaCopies(q *inquiry, s *store.Service) {
+	q.reads(store.KindCluster, store.KindVolume)
+	if names := volumes.SplitVolumes(q.View, s); len(names) > 0 && volumes.Pins(q.View, s) {
+		q.warn(OfService(s), checkVolumes, catalog.VolumeSplit,
+			fmt.Sprintf("volume %s is split: the replicas of %s have a separate copy on each node", names[0], s.Spec.Name),
+			"if that is intended, add the label "+label.Volume+"="+volumes.Anywhere+"; otherwise merge the copies on one node, "+
+				"and scale the service to 1 with a constraint for that node, and then up again").Item = "replicas"
 	}
 }
 

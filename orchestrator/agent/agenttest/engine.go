@@ -43,7 +43,7 @@ type Engine struct {
 
 	attached    []protocol.Attached
 	attachments chan struct{}
-	volumes     map[string]bool
+	volumes     map[string]bool // true once a container can write to it
 	newVolume   chan struct{}
 }
 
@@ -168,8 +168,9 @@ func (e *Engine) Prepare(ctx context.Context, t agent.Task) (string, error) {
 		mounted = append(mounted, v.Name)
 	}
 	for _, name := range mounted {
-		if !e.volumes[name] {
-			e.volumes[name] = true
+		written, exists := e.volumes[name]
+		e.volumes[name] = written || slices.Contains(c.writable, name)
+		if !exists || written != e.volumes[name] {
 			tick.Wake(e.newVolume)
 		}
 	}
@@ -188,8 +189,9 @@ func Writable(t agent.Task) (out []string) {
 func (e *Engine) Volumes(context.Context) (out []protocol.Volume, changed <-chan struct{}, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for name := range e.volumes {
-		if v := (protocol.Volume{Name: name}); v.Valid() {
+	for name, written := range e.volumes {
+		v := protocol.Volume{Name: name, Empty: !written}
+		if v.Valid() {
 			out = append(out, v)
 		}
 	}
@@ -232,6 +234,26 @@ func (*Engine) Intruders(context.Context, map[string]bool) (map[string]agent.Int
 
 // ReplacedDirectory implements agent.Writers.
 func (*Engine) ReplacedDirectory(string) string { return "" }
+
+// WatchData implements agent.Keepers. No container has data beyond its named volumes.
+func (*Engine) WatchData(context.Context, string) (agent.DataWatch, error) { return noData{}, nil }
+
+type noData struct{}
+
+func (noData) Look(context.Context, protocol.Assignment) (agent.Findings, error) {
+	return agent.Findings{}, nil
+}
+
+// LacksVolume implements agent.Keepers.
+func (*Engine) LacksVolume(context.Context, string, protocol.Assignment) (bool, error) {
+	return false, nil
+}
+
+// Inherit implements agent.Keepers.
+func (*Engine) Inherit(context.Context, string, []string) error { return nil }
+
+// RemoveUnused implements agent.Engine.
+func (*Engine) RemoveUnused(context.Context, string) {}
 
 // NoteService implements agent.Runner.
 func (e *Engine) NoteService(string, swarm.Annotations) {}
@@ -429,7 +451,9 @@ func (e *Engine) Rest(ctx context.Context, _ string) error {
 }
 
 // Review implements agent.Runner.
-func (e *Engine) Review(context.Context, string) (agent.Review, error) { return agent.Review{}, nil }
+func (e *Engine) Review(context.Context, string, bool) (agent.Review, error) {
+	return agent.Review{}, nil
+}
 
 // HasClients implements agent.Runner.
 func (e *Engine) HasClients(context.Context, string) bool { return e.Clients.Load() }

@@ -45,7 +45,7 @@ func newEngine(t *testing.T) *testEngine {
 }
 
 // newEmptyEngine starts an engine without images.
-func newEmptyEngine(t *testing.T) *testEngine {
+func newEmptyEngine(t *testing.T, flags ...string) *testEngine {
 	t.Helper()
 	need.Engine(t)
 	need.Full(t)
@@ -54,7 +54,7 @@ func newEmptyEngine(t *testing.T) *testEngine {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &testEngine{dir: dir, command: []string{"dockerd"}, cgroup: fmt.Sprintf("/runner-test-%d", os.Getpid())}
+	e := &testEngine{dir: dir, command: append([]string{"dockerd"}, flags...), cgroup: fmt.Sprintf("/runner-test-%d", os.Getpid())}
 	if e.log, err = os.Create(filepath.Join(dir, "log")); err != nil {
 		t.Fatal(err)
 	}

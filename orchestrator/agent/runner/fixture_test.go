@@ -21,7 +21,11 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	e := newEngine(t)
+	return newFixtureOn(t, newEngine(t))
+}
+
+func newFixtureOn(t *testing.T, e *testEngine) *fixture {
+	t.Helper()
 	r, err := New(Config{Socket: e.host(), Driver: stubName(), SubIDDir: e.dir, TaskDir: filepath.Join(e.dir, "tasks"),
 		Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
 	if err != nil {

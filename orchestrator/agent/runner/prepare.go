@@ -95,8 +95,18 @@ func (cr creator) mountAPI(t agent.Task, h *container.HostConfig) error {
 
 // createWithImage creates the container of a plan, and pulls its image if necessary.
 func (cr creator) createWithImage(ctx context.Context, p containerspec.Plan, t agent.Task) (string, error) {
+	asked := p.Create.HostConfig.Mounts
 	return cr.puller.WithImage(ctx, p.Create.Config.Image, t, func(image string) (string, error) {
 		p.Create.Config.Image = image
+		if t.Watch.Volumes {
+			found, err := cr.images.inspect(ctx, cr.engine, image)
+			if err == nil {
+				p.Create.HostConfig.Mounts, err = cr.storage.WithKept(ctx, t, asked, found)
+			}
+			if err != nil {
+				return "", err
+			}
+		}
 		return cr.createContainer(ctx, p)
 	})
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/logs/kept"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+	"github.com/meshd/meshd/orchestrator/volumes/database"
 )
 
 // parts is what it takes to create and run a container. It does not change after New.
@@ -43,6 +44,7 @@ type parts struct {
 	// slots limits the load on the engine.
 	slots       *semaphore.Weighted
 	logDefaults logDefaults
+	images      imageCache
 }
 
 // Runner starts, watches, stops and removes the containers of tasks.
@@ -52,7 +54,7 @@ type Runner struct {
 	Kept   *kept.Store
 	hub    *hub
 	keeper *helper.Keeper
-	// sleepers has the arguments of NoteSleeper, and reviewed what Review has seen of those tasks.
+	// sleepers has the arguments of NoteSleeper, and reviewed the PIDs that Review has seen of those tasks.
 	sleepers, reviewed sync.Map
 	// empty has the mounts that were empty when a container started, until it is ready.
 	empty sync.Map
@@ -111,8 +113,14 @@ const exitUnknown = 255
 
 // Stop implements agent.Runner.
 func (r *Runner) Stop(ctx context.Context, id string, seconds *int) error {
-	if _, state, err := r.inspectContainer(ctx, id); err == nil && state.Running {
+	if config, state, err := r.inspectContainer(ctx, id); err == nil && state.Running {
 		netns.AwaitAccepted(ctx, "/proc", state.Pid)
+		if servers := storage.ServersIn(id, state.Pid); len(servers) > 0 && seconds == nil && config.StopTimeout == nil {
+			stopping, done := context.WithCancel(ctx)
+			defer done()
+			seconds = new(int(database.Grace / time.Second))
+			go hurry(stopping, id, servers)
+		}
 	}
 	// The signal and the grace period are part of the container's config, see package containerspec.
 	_, err := r.engine.API().ContainerStop(ctx, id, client.ContainerStopOptions{Timeout: seconds})

@@ -148,7 +148,11 @@ func New(cfg Config) (*Runtime, error) {
 	r.Manager = networks.New(e, info, networks.Config{Driver: driver, BesideSwarm: cfg.BesideSwarm}, r.attachments, log)
 	r.Helpers = &helper.Launcher{Engine: e, Networks: r.Manager}
 	r.Runner = &Runner{hub: &hub{watches: map[string]*watch{}}, tasks: map[string]string{}}
-	r.Store = &storage.Store{Engine: e, Info: info, SparedDir: cfg.TaskDir + "-spared", TaskOf: r.taskOf, Changed: r.volumes, Log: log}
+	memoryDir := cmp.Or(cfg.MemoryDir, cfg.TaskDir+"-memory")
+	r.Store = &storage.Store{
+		Engine: e, Info: info, AdoptionDir: cfg.TaskDir + "-adopted", SparedDir: cfg.TaskDir + "-spared", MemoryDir: memoryDir,
+		TaskOf: r.taskOf, Changed: r.volumes, Log: log,
+	}
 	r.keeper = &helper.Keeper{Launcher: r.Helpers, Command: cfg.Holder, Log: log}
 	r.Store.Keeper, r.ProcessDir = r.keeper, cmp.Or(cfg.MemoryDir, cfg.TaskDir)+"-processes"
 	r.Projects = &takeover.Host{
@@ -162,7 +166,7 @@ func New(cfg Config) (*Runtime, error) {
 	r.parts = parts{
 		log: log,
 		cfg: cfg, engine: e, puller: r.Puller, networks: r.Manager, storage: r.Store, slots: semaphore.NewWeighted(parallel),
-		files: &taskfiles.Store{TaskDir: cfg.TaskDir, MemoryDir: cmp.Or(cfg.MemoryDir, cfg.TaskDir+"-memory"), Engine: e, Info: info, Log: log},
+		files: &taskfiles.Store{TaskDir: cfg.TaskDir, MemoryDir: memoryDir, Engine: e, Info: info, Log: log},
 	}
 	return r, nil
 }

@@ -1,11 +1,9 @@
 package runner
 
 import (
-	"errors"
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,7 +19,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/long"
 )
@@ -39,7 +36,7 @@ func (f *fixture) testSleep(t *testing.T) {
 	f.keeper.Command = []string{filepath.Join(f.engine.dir, "task"), "echo"}
 	for name, test := range map[string]func(*sleepRig){
 		"ports": (*sleepRig).ports, "health": (*sleepRig).health, "postgres": (*sleepRig).postgres, "prune": (*sleepRig).prune, "restarts": (*sleepRig).restarts,
-		"typo": (*sleepRig).wrongPort, "empty": (*sleepRig).emptyVolume,
+		"typo": (*sleepRig).wrongPort, "empty": (*sleepRig).keptVolume,
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, dir := &sleepRig{T: t, fixture: f, managers: agenttest.NewManagers(&agenttest.Log{})}, t.TempDir()
@@ -115,32 +112,24 @@ func (r *sleepRig) recreatedAfter(fault func()) {
 func (r *sleepRig) ports() {
 	r.spec().Args, r.spec().Mounts = []string{"listen", "127.0.0.1:1", "200ms", "0.0.0.0:80"}, []mount.Mount{{Type: mount.TypeVolume, Target: "/data"}}
 	r.wake(80)
-	eventually.True(r, "the task refuses to sleep", func() bool { return r.status().Err == unmounted.Veto([]string{"/data"}) })
+	eventually.True(r, "the task refuses to sleep", func() bool {
+		return strings.HasPrefix(r.status().Err, staysAwake+"sleep would lose the data in /data.")
+	})
 	r.task.Service.Labels = nil
 	r.send(r.task.Assignment)
-	eventually.True(r, "the refusal goes with the label", func() bool { return !strings.HasPrefix(r.status().Err, unmounted.StaysAwake) })
+	eventually.True(r, "the refusal goes with the label", func() bool { return !strings.HasPrefix(r.status().Err, staysAwake) })
 }
 
-// emptyVolume has the mounts of MongoDB, and fills the anonymous one after it was found empty.
-func (r *sleepRig) emptyVolume() {
-	r.spec().Mounts = []mount.Mount{{Type: "volume", Source: "documents", Target: "/db"}, {Type: "volume", Target: "/configdb"}}
+const staysAwake = "stays awake: "
+
+// keptVolume has an anonymous volume, which its node would keep.
+func (r *sleepRig) keptVolume() {
+	r.spec().Mounts, r.task.Watch.Volumes = []mount.Mount{{Type: "volume", Target: "/configdb"}}, true
 	r.wake(80)
 	eventually.True(r, "the task is fit to sleep", func() bool {
-		deaf, filled, err := r.FitToSleep(r.task.Task.ID)
-		return !deaf && filled == nil && err == nil && !strings.HasPrefix(r.status().Err, unmounted.StaysAwake)
+		deaf, err := r.Deaf(r.task.Task.ID)
+		return !deaf && err == nil && !strings.HasPrefix(r.status().Err, staysAwake)
 	})
-	res, err := r.engine.api.ContainerInspect(r.ctx, r.container(), client.ContainerInspectOptions{})
-	r.ok(nil, err)
-	all := res.Container.Mounts
-	m := all[slices.IndexFunc(all, func(m container.MountPoint) bool { return m.Destination == "/configdb" })]
-	r.ok(nil, os.WriteFile(m.Source+"/row", nil, 0o600))
-	if _, filled, err := r.FitToSleep(r.task.Task.ID); !slices.Equal(filled, []string{"/configdb"}) {
-		r.Errorf("got the filled volumes %v and error %v, want /configdb", filled, err)
-	}
-	r.send()
-	eventually.True(r, "the volume outlives its container", func() bool { return slices.Contains(r.SparedVolumes(r.ctx), m.Name) })
-	r.ok(os.Stat(m.Source + "/row"))
-	r.ok(nil, errors.Join(r.RemoveVolume(r.ctx, m.Name), r.RemoveVolume(r.ctx, "documents")))
 }
 
 func (r *sleepRig) wrongPort() {
@@ -219,7 +208,7 @@ func (r *sleepRig) prune() {
 	}
 	r.ok(api.NetworkRemove(r.ctx, "naps", client.NetworkRemoveOptions{}))
 	r.wake(80)
-	if strings.HasPrefix(r.status().Err, unmounted.StaysAwake) {
+	if strings.HasPrefix(r.status().Err, staysAwake) {
 		r.Error("a named volume keeps the task awake")
 	}
 	r.reach(swarm.TaskStateShutdown)

@@ -93,9 +93,7 @@ func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event
 		return process, true, exitOf(state).Err()
 	}
 	process = agent.Process{PID: state.Pid, Exposed: slices.Sorted(maps.Keys(netns.TCPPorts(config)))}
-	if config != nil {
-		process.Volumes = config.Volumes
-	}
+	process.HasVolumes = config != nil && len(config.Volumes) > 0
 	switch healthOf(config, state) {
 	case container.Unhealthy:
 		w.reportUnhealthy()

@@ -48,9 +48,6 @@ func (w *Watch) Warnings(o Observation) (out []string) {
 		if o.has(t, reasons.StaysAwake|reasons.Unchecked) {
 			once("sleep", o.name(t)+" "+t.Status.Err)
 		}
-		if o.has(t, reasons.Unmounted) {
-			once("mounts", o.name(t)+" "+t.Status.Message)
-		}
 	}
 	return out
 }

@@ -23,9 +23,14 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	for i, a := range out.Task.NetworksAttachments {
 		out.Task.NetworksAttachments[i].Network = networkReference(a.Network)
 	}
+	spec := v.Spec(t.ServiceID, t.SpecVersion)
+	if spec != nil {
+		out.Task.Spec = withDigest(*volumes.TemplateOf(v, t), spec.Digest)
+	}
 	if s := v.Service(t.ServiceID); s != nil {
 		out.ServiceName, out.Service = s.Spec.Name, Annotations(s, t)
 		out.Endpoint, out.Exclusive = withTaskPorts(s, t), exclusive(s)
+		out.Watch, out.Inherits = volumes.WatchOf(v, t), t.Inherits
 		if t.Hook() {
 			out.Endpoint, out.Exclusive = nil, false
 		}
@@ -39,7 +44,6 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	if c := v.Cluster(); c != nil && out.Task.Spec.LogDriver == nil {
 		out.Task.Spec.LogDriver = c.Spec.TaskDefaults.LogDriver
 	}
-	spec := v.Spec(t.ServiceID, t.SpecVersion)
 	if spec == nil || tasklife.Ended(t) { // the node keeps an ended task only for its logs
 		return out
 	}
@@ -61,6 +65,15 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	return out
 }
 
+// withDigest returns a template whose image has a digest, unless that is "".
+func withDigest(template swarm.TaskSpec, digest string) swarm.TaskSpec {
+	if digest != "" {
+		template.ContainerSpec = new(*template.ContainerSpec)
+		template.ContainerSpec.Image += "@" + digest
+	}
+	return template
+}
+
 // Annotations returns the name and labels of a service that apply to one of its tasks. A hook belongs to the version that waits for it.
 func Annotations(s *store.Service, t *store.Task) swarm.Annotations {
 	if t.Hook() {
@@ -69,7 +82,9 @@ func Annotations(s *store.Service, t *store.Task) swarm.Annotations {
 	return s.Active().Annotations
 }
 
-func exclusive(s *store.Service) bool { return len(volumes.Exclusive(s.Active())) > 0 }
+func exclusive(s *store.Service) bool {
+	return len(volumes.Exclusive(volumes.SpecWithKept(s, s.Active()))) > 0
+}
 
 // endpointSpec returns the endpoint of a service with its allocated ports.
 func endpointSpec(s *store.Service) *swarm.EndpointSpec {

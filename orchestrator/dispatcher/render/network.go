@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -261,7 +262,8 @@ func SameService(a, b *store.Service) bool {
 		reflect.DeepEqual(a.Endpoint, b.Endpoint) && slices.Equal(volumeSources(a), volumeSources(b)) &&
 		reflect.DeepEqual(a.Confined, b.Confined) && a.Primary.Task == b.Primary.Task &&
 		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) && elastic.Sleeps(a) == elastic.Sleeps(b) && (a.Sleep == nil) == (b.Sleep == nil) &&
-		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b)
+		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b) &&
+		reflect.DeepEqual(a.Data, b.Data) && volumes.Single(a) == volumes.Single(b)
 }
 
 // workloadOf returns the identity and the policy of a hook or an attachment. It returns nil for other tasks, and for the hook of a

@@ -57,3 +57,12 @@ func CopyLabels(labels, from map[string]string) map[string]string {
 	}
 	return labels
 }
+
+// recreationStep divides ForceUpdate of a project's tasks. Its remainder counts restarts, after which a task has the files of its predecessor.
+const recreationStep = 1_000_000
+
+// Recreations returns how often a value of ForceUpdate has asked for new containers.
+func Recreations(forceUpdate uint64) uint64 { return forceUpdate / recreationStep }
+
+// Recreate returns the next value of ForceUpdate that asks for new containers.
+func Recreate(forceUpdate uint64) uint64 { return (Recreations(forceUpdate) + 1) * recreationStep }

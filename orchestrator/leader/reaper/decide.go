@@ -171,8 +171,15 @@ func (r retention) expired(tasks []*store.Task, nodes func(string) *store.Node) 
 	slices.SortFunc(tasks, func(a, b *store.Task) int {
 		return cmp.Or(b.Order().Compare(a.Order()), cmp.Compare(b.ID, a.ID))
 	})
+	giver := -1 // the container of that task has the files which the next one inherits
+	if tasks[0].Inherits != "" {
+		giver = slices.IndexFunc(tasks, tasklife.HadProcess)
+	}
+	if giver == 0 && tasklife.Before(tasks[0].Status.State, swarm.TaskStateRunning) {
+		giver = 1 + slices.IndexFunc(tasks[1:], tasklife.HadProcess)
+	}
 	for i, t := range tasks {
-		if i == 0 || tasklife.Wanted(t) || tasklife.Leased(t) || !tasklife.Ended(t) && nodes(t.NodeID) != nil {
+		if i == 0 || i == giver || tasklife.Wanted(t) || tasklife.Leased(t) || !tasklife.Ended(t) && nodes(t.NodeID) != nil {
 			continue
 		}
 		old := t.UpdatedAt.Add(r.age) // set by the clock of a manager, not of the node

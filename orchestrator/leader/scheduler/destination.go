@@ -58,7 +58,8 @@ func newSearch(l *Loop, v *store.View, op *store.VolumeOp) search {
 	l.notePolicies(v, tasks...)
 	for i, t := range tasks {
 		t.ID, t.DesiredState = "follower "+strconv.Itoa(i), swarm.TaskStateRunning
-		req, perSlot := l.requirements(versionOf(t)), slices.ContainsFunc(volumes.Writable(&v.Service(t.ServiceID).Active().TaskTemplate), volumes.PerSlot)
+		of := v.Service(t.ServiceID)
+		req, perSlot := l.requirements(versionOf(t)), slices.ContainsFunc(volumes.OwnedBy(of, &of.Active().TaskTemplate), volumes.PerSlot)
 		inUse := func(o *store.Task) bool { return tasklife.Wanted(o) && (o.Slot == t.Slot || !perSlot) }
 		if !slices.ContainsFunc(v.TasksOfService(t.ServiceID), inUse) { // it needs no room now
 			req.reservation, req.ports, req.maxReplicas = swarm.Resources{}, nil, 0

@@ -181,7 +181,7 @@ func (l *Loop) observeNode(o *store.Node, gone bool) {
 func (l *Loop) observeService(s *store.Service) {
 	l.services[s.ID] = publishedPortsOf(s)
 	l.observeRebalance(s)
-	l.retryUnschedulable = l.retryUnschedulable || volumes.HasAny(&s.Spec.TaskTemplate) // its label or its replicas decide where they belong
+	l.retryUnschedulable = l.retryUnschedulable || volumes.Has(s) // its label or its replicas decide where they belong
 }
 
 func (l *Loop) observeTask(old, t *store.Task) {

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -71,6 +72,12 @@ func homeOf(v *store.View, locator volumes.Locator, t *store.Task) home {
 		return h
 	}
 	h.Home, h.awaits = locator.HomeOf(t), locator.Incoming(t)
+	if why := h.Undecided(); why != "" && h.awaits == "" {
+		h.awaits = fmt.Sprintf("%s (%s)", NoNode, why)
+	}
+	if t.Inherits != "" && t.NodeID == "" { // the files of its container are there
+		h.Near = append(h.Near, locator.PreviousNode(t))
+	}
 	h.blocked = h.awaits != ""
 	h.clearing = !h.Required && len(h.Nodes) == 1 && stopsTasks(v, h.Nodes[0])
 	id := t.Resumes
@@ -202,7 +209,8 @@ func (l *Loop) stillOpen(v *store.View, locator volumes.Locator, t *store.Task, 
 		return false
 	}
 	spec := l.specs[versionOf(t)]
-	return spec == nil || !volumes.HasAny(&spec.Template) || locator.BarredNodes(volumes.On(t, nodeID))[nodeID] == ""
+	return spec == nil || !volumes.HasAny(volumes.WithKept(v.Service(t.ServiceID), &spec.Template)) ||
+		locator.BarredNodes(volumes.On(t, nodeID))[nodeID] == ""
 }
 
 func explainBarred(failed []*node, req *requirements) string {
@@ -215,7 +223,7 @@ func explainBarred(failed []*node, req *requirements) string {
 
 // hasVolumes reports whether the tasks of a service have volumes of their own.
 func hasVolumes(s *store.Service) bool {
-	return len(volumes.Owned(s.Spec.Mode, &s.Spec.TaskTemplate)) > 0
+	return len(volumes.OwnedBy(s, &s.Spec.TaskTemplate)) > 0
 }
 
 // drawn reports whether the successor of a task would go to certain data.

@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 const (
@@ -114,9 +115,12 @@ func (c *cycle) startsOnce() bool { return c.runsOnce() || c.isJobWithoutRetry()
 
 // isJobWithoutRetry reports whether the service is a job with the restart condition none. That forbids a retry from level 5 on.
 func (c *cycle) isJobWithoutRetry() bool {
-	p := c.template.RestartPolicy
-	return tasklife.IsJob(c.service.Spec.Mode) && p != nil && p.Condition == swarm.RestartPolicyConditionNone &&
-		c.view.Level() >= store.Capability
+	return tasklife.JobWithoutRetry(c.service.Spec.Mode, c.template) && c.view.Level() >= store.Capability
+}
+
+// withKept returns the spec of the service with the mounts of its kept volumes.
+func (c *cycle) withKept() *swarm.ServiceSpec {
+	return volumes.SpecWithKept(c.service, &c.service.Spec)
 }
 
 // stableIP reports whether a new task takes the addresses of its predecessor.

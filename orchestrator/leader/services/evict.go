@@ -55,7 +55,7 @@ func (e *evictor) rebalanced(t *store.Task) bool {
 
 // movesWithData reports whether a running task gets a successor because of its volumes.
 func (e *evictor) movesWithData(t *store.Task) bool {
-	return e.data.relocation(t) != nil || e.data.stays(t) && e.restarts.mayRestart(t) && len(volumes.Owned(e.service.Spec.Mode, e.template)) > 0
+	return e.data.relocation(t) != nil || e.data.stays(t) && e.restarts.mayRestart(t) && len(volumes.OwnedBy(e.service, e.template)) > 0
 }
 
 // shutDown returns t with the desired state shutdown.

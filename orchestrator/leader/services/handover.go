@@ -144,7 +144,7 @@ func waitsForDataOf(t, old *store.Task) bool {
 // interchangeable reports whether the service runs several replicas that have nothing of their own. One more does no harm then, whatever
 // its update order.
 func (h *handovers) interchangeable() bool {
-	spec := &h.service.Spec
+	spec := h.withKept()
 	return Tasks(spec.Mode, 0) > 1 && Exclusive(spec) == "" && len(volumes.Exclusive(spec)) == 0 && !h.stableIP()
 }
 

@@ -52,7 +52,7 @@ func (l *launcher) newTask(s *slot) *store.Task {
 	t := &store.Task{SpecVersion: l.versionFor(s), Fenced: fence.Requested(l.service.Spec.Labels)}
 	t.ID = store.NewID()
 	t.ServiceID = l.service.ID
-	t.Slot, t.NodeID = s.number, s.node
+	t.Slot, t.NodeID, t.Inherits = s.number, s.node, l.inherits(s, t.SpecVersion)
 	if last := s.newest(); last != nil && !last.Order().Before(l.now) {
 		t.Follows = last.Order().Add(time.Nanosecond)
 	}
@@ -151,7 +151,7 @@ func (l *launcher) startAt(s *slot, t *store.Task) time.Time {
 		return at
 	case l.mayOvertake(old): // clients are waiting, and it may ignore its signal
 		return latest(at, latest(t.Began(), old.UpdatedAt).Add(stopPoll))
-	case len(volumes.Exclusive(&l.service.Spec)) > 0:
+	case len(volumes.Exclusive(l.withKept())) > 0:
 		return latest(at, l.now.Add(stopPoll))
 	default:
 		return latest(at, latest(t.Began(), old.UpdatedAt).Add(l.gracePeriod(old)).Add(stopTimeout))
@@ -179,7 +179,7 @@ func (l *launcher) gracePeriod(t *store.Task) time.Duration {
 // explainWait names the predecessor in the status of a task that writes data or wakes. The node replaces the status at the start.
 func (l *launcher) explainWait(s *slot, t *store.Task, d *decision) {
 	old := l.stoppingTask(s.olderThan(t))
-	if old == nil || tasklife.Problem(t) != "" || l.mayOvertake(old) || len(volumes.Writable(l.template)) == 0 && !FellAsleep(old) {
+	if old == nil || tasklife.Problem(t) != "" || l.mayOvertake(old) || len(volumes.Writable(&l.withKept().TaskTemplate)) == 0 && !FellAsleep(old) {
 		return
 	}
 	if t.Status.State != swarm.TaskStateReady || l.now.Sub(old.UpdatedAt) < stopPoll {

@@ -88,7 +88,7 @@ func (l *Loop) Observe(e store.Event) {
 		}
 	case *store.Service:
 		l.dirty[o.ID] = true
-		for _, m := range volumes.Owned(o.Spec.Mode, &o.Spec.TaskTemplate) {
+		for _, m := range volumes.OwnedBy(o, &o.Spec.TaskTemplate) {
 			l.volumes[m.Source] = true
 		}
 		asked := 0

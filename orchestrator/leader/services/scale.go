@@ -110,7 +110,11 @@ func (r *reconciler) fillSlots(slots, kept []*slot, missing int, d *decision) {
 	for _, s := range slots {
 		history[s.number] = s
 	}
-	for number := 1; missing > 0; number++ {
+	first := 1
+	if len(r.service.Data.Kept) > 0 && volumes.Single(r.service) { // a scale-down may have left it in any slot
+		first = max(volumes.KeptSlot(r.view, r.service), 1)
+	}
+	for number := first; missing > 0; number++ {
 		if used[number] {
 			continue
 		}
@@ -156,7 +160,7 @@ func (r *reconciler) scaleDown(slots []*slot, want int) (kept, surplus []*slot) 
 	if i := slices.IndexFunc(slots, r.hasPrimary); i >= 0 {
 		slots[i].busy = 1
 	}
-	owned := volumes.Owned(r.service.Spec.Mode, r.template)
+	owned := volumes.OwnedBy(r.service, r.template)
 	if slices.ContainsFunc(owned, volumes.PerSlot) {
 		return slots[:want], slots[want:]
 	}

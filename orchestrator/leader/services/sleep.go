@@ -166,7 +166,7 @@ func (u *updater) awaitsWake(s *slot, r rollout, d *decision) bool {
 
 // mayOvertake reports whether the task of a wake may start while the one that fell asleep has yet to stop. It must need nothing of it.
 func (l *launcher) mayOvertake(old *store.Task) bool {
-	spec := &l.service.Spec
+	spec := l.withKept()
 	c := cmp.Or(spec.TaskTemplate.ContainerSpec, &swarm.ContainerSpec{})
 	devices := len(old.GenericResources) > 0 || c.Labels[label.Devices] != "" ||
 		c.Labels[label.Privileged] != "" && !label.IsOff(c.Labels[label.Privileged])

@@ -151,7 +151,7 @@ func isPlacedStandby(t *store.Task) bool {
 
 // succeeds reports whether a newer task has come so far that a stranded one must end. The two never take writes to the same files.
 func (e *evictor) succeeds(newer, t *store.Task) bool {
-	if !t.Reachable || tasklife.IsJob(e.service.Spec.Mode) || len(volumes.Exclusive(&e.service.Spec)) > 0 {
+	if !t.Reachable || tasklife.IsJob(e.service.Spec.Mode) || len(volumes.Exclusive(e.withKept())) > 0 {
 		return tasklife.Started(newer)
 	}
 	return tasklife.Serves(newer) && !e.isNeededPrimary(t)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // defaultMonitor is how long an update monitors a new task if the service does not say.
@@ -77,7 +78,7 @@ func updateConfig(svc *store.Service, state swarm.UpdateState) swarm.UpdateConfi
 	out := *cmp.Or(given, &swarm.UpdateConfig{Parallelism: 1})
 	out.Monitor = cmp.Or(out.Monitor, defaultMonitor)
 	out.FailureAction = cmp.Or(out.FailureAction, swarm.UpdateFailureActionPause)
-	if out.Order == "" || Exclusive(&svc.Spec) != "" {
+	if out.Order == "" || Exclusive(volumes.SpecWithKept(svc, &svc.Spec)) != "" {
 		out.Order = swarm.UpdateOrderStopFirst
 	}
 	return out
@@ -86,7 +87,7 @@ func updateConfig(svc *store.Service, state swarm.UpdateState) swarm.UpdateConfi
 // orderNote returns the part of the status message that explains why the update does not
 // use the requested order, or "" if it does.
 func (w statusWriter) orderNote() string {
-	u, why := w.service.Spec.UpdateConfig, Exclusive(&w.service.Spec)
+	u, why := w.service.Spec.UpdateConfig, Exclusive(w.withKept())
 	if u == nil || u.Order != swarm.UpdateOrderStartFirst || why == "" {
 		return ""
 	}

@@ -41,7 +41,7 @@ type data struct {
 }
 
 func newData(c *cycle) data {
-	if !slices.ContainsFunc(c.specs, func(s *store.Spec) bool { return volumes.HasAny(&s.Template) }) {
+	if len(c.service.Data.Kept) == 0 && !slices.ContainsFunc(c.specs, func(s *store.Spec) bool { return volumes.HasAny(&s.Template) }) {
 		return data{cycle: c}
 	}
 	return data{cycle: c, used: true, locator: volumes.NewLocator(c.view)}

@@ -186,7 +186,6 @@ func TestWhyAwake(t *testing.T) {
 		reasons.Unwatched:  {Idle: time.Second},
 		reasons.Unmeasured: {Idle: time.Hour, Partial: true},
 		reasons.Deaf:       {Idle: time.Hour, Deaf: true},
-		reasons.HasData:    {Anonymous: "/data"},
 	} {
 		run(t, func(c *cluster) {
 			c.setUse("web", use)

@@ -62,8 +62,6 @@ func (l *loop) judge(s *store.Service, up []*store.Node, reports map[string]dema
 	switch idle := elastic.Sleeps(s).After; {
 	case !known, use.Partial:
 		return retry, reasons.Awake{Hindrance: reasons.Unwatched}
-	case use.Anonymous != "":
-		return idle, reasons.Awake{Hindrance: reasons.HasData, Detail: use.Anonymous}
 	case use.Idle < idle:
 		return idle - use.Idle, lastUse(use)
 	case use.Deaf && !l.wakesWithOthers(s):

@@ -30,7 +30,7 @@ const (
 	Interrupted                      // it has ended with its machine or its engine
 	TimedOut                         // it has reached its time limit
 	StaysAwake                       // sleep would lose its data
-	Unmounted                        // its mounts miss a volume of its image
+	_                                // stored tasks of release 0.7 may have this bit
 	Sleeping                         // it starts when its service is used
 	VolumeAway                       // the node with its volume cannot run it
 	DiskFull                         // nodes refuse it for lack of space
@@ -40,7 +40,7 @@ const (
 	ResultUnknown                    // it must not run twice, and its node has not returned
 
 	// InMessage are told by the Message of a status, and all others by its Err.
-	InMessage = NeedsStopFirst | ServesUnhealthy | Unmounted | Sleeping
+	InMessage = NeedsStopFirst | ServesUnhealthy | Sleeping
 	// Harmless are no failures. They use Err because "service ps" shows no other text.
 	Harmless = Pulling | LocalImage | AwaitsVolume | AwaitsTrial | Unchecked | Remark
 )

@@ -32,8 +32,6 @@ func TaskFromText(s swarm.TaskStatus) (r Task) {
 		r = ServesUnhealthy
 	case s.Message == "sleeping":
 		r = Sleeping
-	case strings.HasPrefix(s.Message, "started, but "):
-		r = Unmounted
 	}
 	if s.Err == "" {
 		return r

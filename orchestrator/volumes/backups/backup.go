@@ -117,7 +117,9 @@ func await(ctx context.Context, r *operations.Run, cond func(*store.View, *store
 func (j *job) prepare(v *store.View, op *store.VolumeOp) (waitsFor string, err error) {
 	var labels map[string]string
 	s := v.ServiceByName(op.Service)
-	if s != nil {
+	if op.Cause == store.BySchedule {
+		labels = schedule.LabelsOf(v, s)
+	} else if s != nil {
 		labels = s.Spec.Labels
 	}
 	settings, err := schedule.SettingsOf(labels)
@@ -258,7 +260,7 @@ func (a Actions) accept(ctx context.Context, r *operations.Run, j *job, result s
 		}
 		a.Store.View(func(v *store.View) {
 			summary := cmp.Or(v.Repository(e.Repository), &store.Repository{})
-			e.Keep, e.Compared = retentionOf(v.ServiceByName(service), summary, earlier), true
+			e.Keep, e.Compared = retentionOf(v, v.ServiceByName(service), summary, earlier), true
 			if !j.mayShrink {
 				e.Loss = retention.LossOf(predecessor(summary, earlier, e.Lineage), e.VolumeBackup, slices.Contains(result.Renewed, e.Volume))
 			}

@@ -35,9 +35,9 @@ func predecessor(r *store.Repository, all []target.Backup, lineage string) store
 
 // retentionOf returns the retention for the next backup. Earlier versions did not record theirs, but it was more generous if it has left
 // backups that the present one would remove.
-func retentionOf(s *store.Service, r *store.Repository, all []target.Backup) store.Retention {
+func retentionOf(v *store.View, s *store.Service, r *store.Repository, all []target.Backup) store.Retention {
 	now := time.Now()
-	keep := schedule.RetentionOf(s, r, now)
+	keep := schedule.RetentionOf(v, s, r, now)
 	if r.Newest.Keep.Rules != "" {
 		return keep
 	}

@@ -84,7 +84,7 @@ func TestStricterRetentionWaits(t *testing.T) {
 					w.Errorf("%s: the warnings are %s, want the former label", service, got)
 				}
 				for after, want := range map[time.Duration]string{6 * day: retention.All, 8 * day: retention.Default} {
-					if got := schedule.RetentionOf(s, v.Repository("data+db"), time.Now().Add(after)); got.Rules != want {
+					if got := schedule.RetentionOf(v, s, v.Repository("data+db"), time.Now().Add(after)); got.Rules != want {
 						w.Errorf("%s after %v: got %+v, want %s", service, after, got, want)
 					}
 				}
@@ -94,11 +94,16 @@ func TestStricterRetentionWaits(t *testing.T) {
 }
 
 func TestRetentionOfEarlierVersion(t *testing.T) {
+	inWorld(t, func(w world) { w.store.View(func(v *store.View) { checkEarlierRetention(w.T, v) }) })
+}
+
+func checkEarlierRetention(t *testing.T, v *store.View) {
 	s, r := &store.Service{}, &store.Repository{Newest: store.VolumeBackup{ID: "b"}}
 	s.Spec.Labels, s.UpdatedAt = map[string]string{label.BackupKeep: "2"}, time.Now()
 	want := func(backups int, rules string) {
 		t.Helper()
-		if got := retentionOf(s, r, make([]target.Backup, backups)); got.Rules != rules {
+		got := retentionOf(v, s, r, make([]target.Backup, backups))
+		if got.Rules != rules {
 			t.Errorf("with %d backups: got %+v, want %s in force", backups, got, rules)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -32,6 +33,8 @@ type Loop struct {
 	wake time.Time
 	// open has the backups that have not ended, by ID.
 	open map[string]*store.VolumeOp
+	// reread is set if any service may have got a schedule, as with a new target.
+	reread bool
 }
 
 // NewLoop returns a Loop.
@@ -57,9 +60,11 @@ func (l *Loop) Reset(v *store.View) {
 func (l *Loop) Observe(e store.Event) {
 	switch o := e.Object().(type) {
 	case *store.Service:
-		if schedule.Scheduled(o) {
+		if o.Spec.Labels[label.Backup] != "" || volumes.Has(o) {
 			l.changed(o.ID)
 		}
+	case *store.Cluster:
+		l.reread = true
 	case *store.Task:
 		if _, scheduled := l.next[o.ServiceID]; scheduled {
 			l.changed(o.ServiceID)
@@ -78,6 +83,14 @@ func (l *Loop) changed(service string) {
 
 // Round implements control.Loop.
 func (l *Loop) Round(ctx context.Context) (time.Time, error) {
+	if l.reread {
+		l.reread = false
+		l.store.View(func(v *store.View) {
+			for _, s := range v.Services() {
+				l.Observe(store.Event{New: s})
+			}
+		})
+	}
 	now := time.Now()
 	if l.wake.IsZero() || now.Before(l.wake) {
 		return l.wake, nil
@@ -131,12 +144,12 @@ func (l *Loop) decide(v *store.View, s *store.Service, now time.Time) (op *store
 	if s == nil {
 		return nil, time.Time{}
 	}
-	settings, _ := schedule.SettingsOf(s.Spec.Labels) // schedule.Statuses reports the error
+	settings, _ := schedule.SettingsOf(schedule.LabelsOf(v, s)) // schedule.Statuses reports the error
 	if settings.Next == nil {
 		return nil, time.Time{}
 	}
 	again = now.Add(atRest)
-	sets := schedule.SetsOf(v, s)
+	sets := schedule.RegularSets(v, s)
 	var oldest time.Time
 	for _, set := range sets {
 		var due time.Time

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -29,6 +30,23 @@ var kinds = []kind{
 	{"PostgreSQL", []string{"postgres", "postmaster"}, "PG_MAJOR", "-D", "PGDATA"},
 	{"Redis", []string{"redis-server"}, "REDIS_VERSION", "--dir", ""},
 	{"Valkey", []string{"valkey-server"}, "VALKEY_VERSION", "--dir", ""},
+}
+
+// Locker is the Name of a server that was only seen to lock files. It excludes the other tasks of its replica, and nothing else.
+const Locker = "a program with file locks"
+
+// Grace is how long a server may take to save its data, unless its service says otherwise.
+const Grace = 2 * time.Minute
+
+// lockingServers are the programs of the servers that protect their directory themselves, as the kernel names their processes.
+var lockingServers = strings.Fields("mysqld mariadbd mongod etcd influxd clickhouse-serv cockroach keydb-server")
+
+// ShutdownSignal returns the signal after which a program saves its data and ends, or false if it is no database server.
+func ShutdownSignal(program string) (syscall.Signal, bool) {
+	if Named(program) == "PostgreSQL" {
+		return syscall.SIGINT, true
+	}
+	return syscall.SIGTERM, Named(program) != "" || slices.Contains(lockingServers, program)
 }
 
 // Named returns the name of the database that a program serves, or "".
@@ -154,3 +172,6 @@ type Claim struct {
 	// OwnDisk says that a plugin has mounted a disk of the task's node. Other replicas then mean other data by the same name.
 	OwnDisk bool `json:",omitempty"`
 }
+
+// Sole reports whether a claim also excludes other replicas and services.
+func (c *Claim) Sole() bool { return !c.OwnDisk && c.Name != Locker }

@@ -26,6 +26,9 @@ const staleMark mark.Mark = "stale"
 // deviceMark is that of all volumes that are file systems of their own. The engine starts no container if it cannot mount one.
 const deviceMark mark.Mark = "device"
 
+// HasMark reports whether a volume has had the data of a service. home is the engine's directory for it.
+func HasMark(home string) bool { return inode(filepath.Join(home, markFile)) != 0 }
+
 // storedMark returns the content of markFile, or "" if there is none.
 func (v Volume) storedMark() mark.Mark {
 	text, _ := os.ReadFile(filepath.Join(v.home, markFile))

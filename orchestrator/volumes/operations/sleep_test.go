@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
 // fallAsleep puts db to sleep, with a command for its backups that may be empty.
@@ -95,7 +94,7 @@ func TestBackupOfSleepingService(t *testing.T) {
 
 func TestAnonymousVolumesPreventSleep(t *testing.T) {
 	simulate(t, func(c *cluster) {
-		for _, text := range []string{"", unmounted.Veto([]string{"/data"})} {
+		for _, text := range []string{"", "stays awake: sleep would lose the data in /data"} {
 			c.do(func(tx *store.Tx) { task := *tx.Tasks()[0]; task.Status.Err = text; tx.Update(&task) })
 			c.store.View(func(v *store.View) {
 				if at, _ := services.RestsAt(v, v.Service("db"), time.Second); at.IsZero() != (text != "") {

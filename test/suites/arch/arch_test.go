@@ -50,7 +50,7 @@ func folderRules() []folderRule {
 		{"cmd/meshctl/images", []string{"cmd/meshctl", "meshd/report", "orchestrator/images/transfer"}, "a laptop sends images in the same form as a node"},
 		{"cmd/meshctl/forwarder", []string{"cmd/meshctl", "meshd/forward"}, "a laptop passes connections on in the same form as a node"},
 		{"cmd/meshctl/dockercmd", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/label/publish"}, "lists read the addresses of a port as nodes do"},
-		{"cmd/meshctl/nodes", []string{"cmd", "meshd", "orchestrator/label", "orchestrator/store", "orchestrator/volumes"},
+		{"cmd/meshctl/nodes", []string{"cmd", "meshd", "orchestrator/label", "orchestrator/store", "orchestrator/tasklife", "orchestrator/volumes"},
 			"before an upgrade, it reads labels as the new version will"},
 		{"cmd/meshctl/oneoff", []string{"cmd/meshctl", "meshd/report", "orchestrator/store"}, "a client renews the lease that the store defines"},
 		{"cmd/meshctl/projects", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/store", "orchestrator/tasklife"},

@@ -126,6 +126,7 @@ var (
 	// whileRunning is what the present version may change, and what the fake machines report differently.
 	whileRunning = stored.Allowed{
 		Changed: anyOf(`\.(Version\.Index|UpdatedAt)$`, `^cluster\.Level$`, `\.(Folder|Place)$`, `^volume\.Written`,
+			`^/mesh/channels\.Error$`,      // a message that has failed may be sent again
 			`^/swarm\..*HeartbeatPeriod$`), // up to 0.2, the API showed Docker's period instead of the one in use
 		Lost: anyOf(`^(problem|conditions)\.`, `^(node|/nodes)\.Description\.(Engine|Platform|Resources|TLSInfo)\.`,
 			`\.mesh\.hold-level$`, `^cluster\.BlockedNodes\.`, // the test releases the hold, and checkHidden checks the block

@@ -56,7 +56,7 @@ func (q *sequence) script(name, text string) {
 
 func (q *sequence) stopAll(*service) {
 	for _, v := range q.services() {
-		v.stopped, v.restarted = true, true
+		v.stopped = true
 	}
 	q.command("stop")
 }
@@ -101,7 +101,7 @@ func (q *sequence) stage(*service) {
 
 func (q *sequence) editVariables(*service) {
 	for _, v := range q.services() {
-		v.recreated, v.restarted = true, true
+		v.recreated, v.renewed = true, true
 	}
 	q.step("edit shared.env", func(s side) result {
 		s.save("shared.env", fmt.Sprintln("SHARED=step", q.steps))
@@ -111,7 +111,7 @@ func (q *sequence) editVariables(*service) {
 
 // release gives a service a new version, in the registry or in its source.
 func (q *sequence) release(v *service) {
-	v.recreated, v.restarted, v.unpulled = true, true, strings.HasPrefix(v.Image, "localhost:5000/")
+	v.recreated, v.renewed, v.unpulled = true, true, strings.HasPrefix(v.Image, "localhost:5000/")
 	q.tested.site.release(q.name, 2)
 	q.step("release", func(s side) result {
 		s.save("image/Dockerfile", "FROM localhost/store:1\nENV VERSION=3\n")

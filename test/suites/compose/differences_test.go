@@ -14,7 +14,7 @@ var differences = []struct {
 	apply   func(want facts, v *service, mode string)
 }{
 	{"files outside all volumes", func(want facts, v *service, _ string) {
-		if v.restarted {
+		if v.renewed {
 			delete(want, "scratch file")
 		}
 	}},

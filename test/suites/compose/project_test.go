@@ -71,7 +71,7 @@ type service struct {
 	stopped           bool
 	wasDown           bool
 	recreated         bool // Compose may have replaced its container
-	restarted         bool // since the last write
+	renewed           bool // since the last write, Compose may have created the container again
 	edited            bool // since its files were sent
 	unpulled          bool // the registry has a newer image
 	upgraded          bool // by an "up" after "down", without a pull

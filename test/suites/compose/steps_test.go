@@ -65,7 +65,7 @@ func (q *sequence) write(*service) {
 	const script = `echo $0 >/tmp/scratch; [ ! -e /etc/state.json ] || echo $0 >/etc/state.json; /entrypoint add $0`
 	row := fmt.Sprint("row", q.steps+1)
 	for _, v := range q.services() {
-		v.written, v.restarted = append(v.written, row), false
+		v.written, v.renewed = append(v.written, row), false
 	}
 	q.step("write "+row, func(s side) (r result) {
 		for _, v := range q.services() {
@@ -96,9 +96,9 @@ func (q *sequence) upgrade(v *service) {
 	} else {
 		what, v.Environment["GREETING"] = "a variable", fmt.Sprint(v.name, q.steps)
 	}
-	v.recreated, v.restarted = true, true
+	v.recreated, v.renewed = true, true
 	if q.web.DependsOn != nil { // some versions of Compose also recreate the dependents
-		q.web.recreated, q.web.restarted = true, true
+		q.web.recreated, q.web.renewed = true, true
 	}
 	q.history = append(q.history, "   change "+what+" of "+v.name)
 	q.reference.save("compose.yaml", q.project.String())
@@ -109,7 +109,6 @@ func (q *sequence) up(*service) {
 	removed := q.removed
 	q.removed = false
 	for _, v := range q.services() {
-		v.restarted = v.restarted || v.edited && q.tested.mode == sent
 		v.stopped, v.edited = false, false
 	}
 	q.web.upgraded = q.web.unpulled && (q.web.upgraded || removed)
@@ -118,14 +117,14 @@ func (q *sequence) up(*service) {
 
 func (q *sequence) down(*service) {
 	for _, v := range q.services() {
-		v.stopped, v.wasDown, v.recreated, v.restarted = true, true, true, true
+		v.stopped, v.wasDown, v.recreated, v.renewed = true, true, true, true
 	}
 	q.removed = true
 	q.killedFirst("down", func(s side) result { return s.compose("down") })
 }
 
 func (q *sequence) stop(v *service) {
-	v.stopped, v.restarted = true, true
+	v.stopped = true
 	q.command("stop", v.name)
 }
 
@@ -140,7 +139,7 @@ func (q *sequence) restart(v *service) {
 		args, restarted = args[:1], q.services()
 	}
 	for _, v := range restarted {
-		v.restarted, v.edited = true, false
+		v.edited = false
 	}
 	q.step(strings.Join(args, " "), func(s side) result {
 		return s.ending(v, func() result { return s.compose(args...) })
@@ -151,7 +150,6 @@ func (q *sequence) crash(v *service) { q.kill(v, pick(q.dice, "KILL", "TERM")) }
 
 // kill ends the main process. After SIGTERM, as in a restart of the engine, it exits with 0.
 func (q *sequence) kill(v *service, signal string) {
-	v.restarted = true
 	q.step("crash "+v.name+" with SIG"+signal, func(s side) result {
 		if r := s.ending(v, func() result { return s.signal(v.name, signal) }); r.status != 0 {
 			return r
@@ -202,7 +200,6 @@ func (q *sequence) beforeReboot() {
 }
 
 func (q *sequence) afterReboot() {
-	q.db.restarted, q.web.restarted = true, true
 	q.step("reboot", func(s side) result {
 		s.revive(q.db)
 		return s.revive(q.web)

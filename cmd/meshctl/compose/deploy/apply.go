@@ -44,7 +44,7 @@ func (d *projectDeploy) apply(ctx context.Context, stack translate.Result) error
 		if d.DryRun {
 			return stacks.ShowDryRun(d.cli, result.Plan)
 		}
-		return result.Await(ctx, d.cli, d.Timeout, d.Quiet)
+		return errors.Join(d.files.RecordOrigin(ctx, d.cli.Client()), result.Await(ctx, d.cli, d.Timeout, d.Quiet))
 	})
 }
 

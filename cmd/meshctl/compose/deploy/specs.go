@@ -73,7 +73,8 @@ func (d *facts) complete(stack *translate.Result, name string) error {
 	}
 	forced := d.ForceRecreate && (len(d.Services) == 0 || slices.Contains(d.Services, name))
 	replaced := d.Node != "" && !d.beside && slices.Contains(d.here.Replaced, name)
-	s.Recreate = old.Name != "" && (forced || replaced || slices.Contains(d.stopped, name) || rebinds(old, s.ServiceSpec))
+	s.Recreate = old.Name != "" && (forced || rebinds(old, s.ServiceSpec))
+	s.Restart = old.Name != "" && (replaced || slices.Contains(d.stopped, name))
 	c := s.TaskTemplate.ContainerSpec
 	c.Image = image.Ref
 	keepFormerConstraint(old.TaskTemplate.Placement, s.TaskTemplate.Placement)

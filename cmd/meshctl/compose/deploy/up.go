@@ -88,7 +88,7 @@ func (o *Project) load(ctx context.Context, cli command.Cli, up UpOptions) (*pro
 	o.WarnOfCommands(cli.Err())
 	up.RemoveOrphans = up.RemoveOrphans || len(up.Idle) == 0 && utils.StringToBool(p.Environment["COMPOSE_REMOVE_ORPHANS"])
 	d := &projectDeploy{facts: facts{UpOptions: up, loaded: p, Facts: translate.Facts{Disk: o.Disk()}}, cli: cli, files: &o.Options}
-	return d, cmp.Or(o.CheckLoaded(p), d.choose(ctx, cli.Client(), p))
+	return d, cmp.Or(o.CheckLoaded(p), o.CheckOrigin(ctx, cli.Client()), d.choose(ctx, cli.Client(), p))
 }
 
 // choose reads the stack, and selects the services to deploy.

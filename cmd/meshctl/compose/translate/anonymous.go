@@ -11,6 +11,7 @@ import (
 
 	facts "github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/volumes/database"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
 // Slot stands for the number of a replica in the name of a volume or a host.
@@ -20,7 +21,7 @@ const Slot = "{{.Task.Slot}}"
 func OwnVolumes(p *types.Project) (names []string) {
 	names = append(names, togetherVolume(p))
 	for _, s := range p.Services {
-		names = append(names, p.Name+"_"+s.Name+".{{.Path}}-"+Slot)
+		names = append(names, p.Name+"_"+s.Name+".{{.Path}}-"+Slot, p.Name+"_"+s.Name+"."+Slot+".at.{{.Path}}")
 		for _, m := range s.Volumes {
 			switch v := p.Volumes[m.Source]; {
 			case m.Type != types.VolumeTypeVolume, bool(v.External):
@@ -45,6 +46,22 @@ func (f Facts) KeptVolume(p *types.Project, s types.ServiceConfig, target string
 	if _, exists := f.Volumes[earlier]; exists && (&service{ServiceConfig: s}).single() {
 		return earlier
 	}
+	ofCluster := kept.Volume{Service: p.Name + "_" + s.Name, Slot: Slot, Key: kept.KeyOf(path.Clean(target))}
+	for name := range f.Volumes { // it was deployed as a stack before
+		if v, is := kept.Parse(name); is && v.Service == ofCluster.Service && v.Key == ofCluster.Key && !f.hasOwn(p, s, target) {
+			return ofCluster.Name()
+		}
+	}
+	return ownVolume(p, s, target)
+}
+
+// hasOwn reports whether the first replica has the volume of ownVolume.
+func (f Facts) hasOwn(p *types.Project, s types.ServiceConfig, target string) bool {
+	_, exists := f.Volumes[strings.Replace(ownVolume(p, s, target), Slot, "1", 1)]
+	return exists
+}
+
+func ownVolume(p *types.Project, s types.ServiceConfig, target string) string {
 	return p.Name + "_" + s.Name + "." + (&project{Project: p}).nameFor(path.Clean(target)) + "-" + Slot
 }
 

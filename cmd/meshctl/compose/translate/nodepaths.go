@@ -59,7 +59,7 @@ func (s *service) nodePath(key string, v types.ServiceVolumeConfig) {
 
 // Anchor is the target of an empty volume that does not move. It keeps the services that have data in paths of a node on that node,
 // since they would start with empty directories elsewhere. Programs do not look for data in /dev.
-const Anchor = "/dev/.mesh-node"
+const Anchor = label.AnchorTarget
 
 func (s *service) anchor(readOnly bool) {
 	if i := slices.IndexFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return v.Target == Anchor }); i >= 0 {

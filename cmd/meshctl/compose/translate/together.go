@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // keepTogether lets services start on one node if the scheduler cannot see that they have to. They share an empty volume for that, which
@@ -37,7 +39,7 @@ func (p *project) keepTogether() {
 }
 
 // Together is the target of that volume.
-const Together = "/dev/.mesh-together"
+const Together = label.TogetherTarget
 
 func togetherVolume(p *types.Project) string {
 	return p.Name + "_" + (&project{Project: p}).nameFor("/together")

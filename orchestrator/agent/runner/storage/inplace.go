@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
 // A task of a project in place has plain bind mounts. Each writable directory is also a volume that nothing mounts. That gives it a name
@@ -41,10 +42,11 @@ func standsFor(name, dir string, c container.Summary, m container.MountPoint) bo
 	return m.Source == dir || resolved != "" && resolved == dir
 }
 
-// DirectoryUser returns the name of a container that runs with the directory for which a volume stands, or "". The engine cannot tell.
+// DirectoryUser returns the name of a container that runs with the directory for which a volume stands or that it has adopted, or "".
+// The engine cannot tell.
 func (st *Store) DirectoryUser(ctx context.Context, name string) string {
 	v, err := st.InspectVolume(ctx, name)
-	if err != nil || !project.IsDirectory(v.Labels[store.StackLabel], name) {
+	if _, adopts := kept.Parse(name); err != nil || !adopts && !project.IsDirectory(v.Labels[store.StackLabel], name) {
 		return ""
 	}
 	users, _ := st.VolumeUsers(ctx, name, v.Options["device"]) // the engine's next error says more

@@ -47,10 +47,15 @@ func (st *Store) Rename(ctx context.Context, from, to string, labels map[string]
 	if err != nil {
 		return err
 	}
-	if err := unix.Renameat2(unix.AT_FDCWD, source.Mountpoint, unix.AT_FDCWD, target.Mountpoint, unix.RENAME_EXCHANGE); err != nil {
-		return fmt.Errorf("move the data of volume %s to %s: %w", from, to, err)
+	return exchange(source.Mountpoint, target.Mountpoint)
+}
+
+// exchange lets two directories change places.
+func exchange(from, to string) error {
+	if err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_EXCHANGE); err != nil {
+		return fmt.Errorf("move the data in %s to %s: %w", from, to, err)
 	}
-	return cmp.Or(durable.SyncDir(filepath.Dir(source.Mountpoint)), durable.SyncDir(filepath.Dir(target.Mountpoint)))
+	return cmp.Or(durable.SyncDir(filepath.Dir(from)), durable.SyncDir(filepath.Dir(to)))
 }
 
 // CheckRename returns an error if Rename cannot reach the data, or would hide other data.

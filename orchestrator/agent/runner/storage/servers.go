@@ -39,7 +39,7 @@ func (st *Store) Database(ctx context.Context, id string) (agent.Database, error
 		image, err := st.Engine.API().ImageInspect(ctx, c.Image)
 		out.Scripted = err != nil || image.Config != nil && database.HasVariables(image.Config.Env)
 	}
-	for _, m := range c.Mounts {
+	for _, m := range st.actual(c.Mounts) {
 		local, shared, err := st.sourcesOf(ctx, m)
 		if err != nil {
 			return out, err

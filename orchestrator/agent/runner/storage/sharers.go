@@ -36,7 +36,7 @@ func (st *Store) Sharers(ctx context.Context, id string) ([]agent.Sharer, error)
 		if c.ID == id {
 			continue
 		}
-		data := sharedData(own.Container.Mounts, c.Mounts)
+		data := sharedData(own.Container.Mounts, st.actual(c.Mounts))
 		if data == "" {
 			continue
 		}
@@ -60,7 +60,7 @@ func (st *Store) withLost(listed []agent.Sharer, own container.InspectResponse) 
 		if p.ID == own.ID || slices.ContainsFunc(listed, func(s agent.Sharer) bool { return s.ID == p.ID }) {
 			continue
 		}
-		if data := sharedData(own.Mounts, p.Mounts); data != "" && p.lives() {
+		if data := sharedData(own.Mounts, st.actual(p.Mounts)); data != "" && p.lives() {
 			listed = append(listed, agent.Sharer{ID: p.ID, TaskID: p.TaskID, Name: p.Name, Data: data})
 		}
 	}

@@ -1,25 +1,16 @@
 package storage
 
 import (
-	"fmt"
-	"log/slog"
-	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/volume"
 
-	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
-	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
 func TestSharedData(t *testing.T) {
@@ -52,25 +43,6 @@ func TestSharedData(t *testing.T) {
 				t.Errorf("%+v: got %q, want %q", pair, got, tc.want)
 			}
 		}
-	}
-}
-
-func TestRestartLoopSparesTheLongestRuns(t *testing.T) {
-	var removed sync.Map
-	s := &Store{SparedDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
-	s.Engine, _ = engine.New(runnertest.Serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if _, gone := removed.Load(r.URL.Path); gone {
-			w.WriteHeader(http.StatusNotFound)
-		} else if r.Method == http.MethodDelete {
-			removed.Store(r.URL.Path, true)
-		}
-		fmt.Fprint(w, "{}")
-	}), nil, s.Log)
-	for _, ran := range []time.Duration{9, 1, 2, 3} {
-		s.spare(t.Context(), spared{unmounted.Data{Volume: ran.String(), Path: "/data", Ran: ran}, "web.1"})
-	}
-	if got, want := s.SparedVolumes(t.Context()), []string{"2ns", "3ns", "9ns"}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -1,5 +1,5 @@
 // Package storage works with the engine's volumes. It lists, creates and removes them, finds the containers that use them, and keeps
-// anonymous volumes whose data was meant for another mount.
+// the data for which a spec names no volume.
 package storage
 
 import (
@@ -30,8 +30,10 @@ import (
 type Store struct {
 	Engine *engine.Client
 	Info   *nodeinfo.Describer
-	// SparedDir has the records of the anonymous volumes that were kept.
-	SparedDir string
+	// AdoptionDir has the records of the anonymous volumes that kept ones have adopted, and SparedDir those of release07.go.
+	AdoptionDir, SparedDir string
+	// MemoryDir has the secrets and configs of tasks.
+	MemoryDir string
 	// ProcessDir has the records of running containers. It need not survive a reboot.
 	ProcessDir string
 	// TaskOf returns the task ID of a container, or "" if it has none.
@@ -73,6 +75,7 @@ func (st *Store) Volumes(ctx context.Context) ([]protocol.Volume, <-chan struct{
 // the table of mounts, because statfs hangs if the server is down.
 func describeStorage(out *protocol.Volume, v volume.Volume) {
 	out.Remote = !volumes.OnOwnDisk(v.Driver, v.Options)
+	out.Empty = !out.Remote && len(v.Options) == 0 && visible(v.Mountpoint) && !HasData(v.Mountpoint)
 	if out.Remote || !strings.Contains(v.Options["o"], "bind") {
 		return
 	}
@@ -143,6 +146,7 @@ func (st *Store) VolumeUsers(ctx context.Context, name, dir string) (out []disk.
 		return nil, err
 	}
 	for _, c := range list {
+		c.Mounts = st.actual(c.Mounts)
 		u, uses := userOf(c, name, dir)
 		if !uses || helper.IsName(u.Name) && c.Labels[helper.Label] == u.Name {
 			continue

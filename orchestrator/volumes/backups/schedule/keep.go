@@ -13,18 +13,18 @@ import (
 
 // rulesOf returns the retention that the labels of a service ask for.
 func rulesOf(labels map[string]string) string {
-	if labels[label.Backup] == "" {
+	if !asks(labels) {
 		return cmp.Or(labels[label.BackupKeep], retention.All)
 	}
 	return cmp.Or(labels[label.BackupKeep], retention.Default)
 }
 
 // RetentionOf returns the retention of a service's repository. s may be nil.
-func RetentionOf(s *store.Service, r *store.Repository, now time.Time) store.Retention {
+func RetentionOf(v *store.View, s *store.Service, r *store.Repository, now time.Time) store.Retention {
 	if s == nil {
 		return store.Retention{Rules: retention.All}
 	}
-	last, rules := r.Newest.Keep, rulesOf(s.Spec.Labels)
+	last, rules := r.Newest.Keep, rulesOf(LabelsOf(v, s))
 	if last.Rules == "" { // there is no backup, or an earlier version has made it
 		if last.Rules = rules; r.Newest.ID != "" && s.PreviousSpec != nil && s.UpdatedAt.After(r.Newest.Time) {
 			last.Rules = rulesOf(s.PreviousSpec.Labels)
@@ -58,17 +58,17 @@ func NameOf(v *store.View, r *store.Repository) string {
 
 // Tightenings returns those of the repositories that a service uses, or will use when its tasks have started.
 func Tightenings(v *store.View, s *store.Service, now time.Time) (out []Tightening) {
-	if rulesOf(s.Spec.Labels) == retention.All {
+	if rulesOf(LabelsOf(v, s)) == retention.All {
 		return nil
 	}
-	names := expand(covered(&s.Spec.TaskTemplate), s, 1, nil)
+	names := expand(covered(s, &s.Spec.TaskTemplate), s, 1, nil)
 	for _, set := range SetsOf(v, s) {
 		names = append(names, set.Names()...)
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		for _, r := range v.RepositoriesOf(name) {
-			if keep := RetentionOf(s, r, now); keep.Next != "" && (r.Service == s.Spec.Name || orphaned(v, r)) {
+			if keep := RetentionOf(v, s, r, now); keep.Next != "" && (r.Service == s.Spec.Name || orphaned(v, r)) {
 				out = append(out, Tightening{keep, r})
 			}
 		}

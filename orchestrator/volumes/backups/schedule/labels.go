@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
 // Values of label.BackupMode.
@@ -41,9 +42,9 @@ type Settings struct {
 // SettingsOf parses the labels of a service. Errors name the label.
 func SettingsOf(labels map[string]string) (s Settings, err error) {
 	s = Settings{Before: labels[label.BackupBefore], Mode: cmp.Or(labels[label.BackupMode], Pause)}
-	if text, found := labels[label.Backup]; found {
+	if text, found := labels[label.Backup]; found && !label.IsOff(text) {
 		if s.Next, err = cron.Times(label.Backup, text); err != nil {
-			return Settings{}, fmt.Errorf(`%w (examples: "@daily", "@every 6h", "30 2 * * *")`, err)
+			return Settings{}, fmt.Errorf(`%w (examples: "@daily", "@every 6h", "30 2 * * *", "off")`, err)
 		}
 	}
 	if !slices.Contains([]string{Pause, Stop, Live}, s.Mode) {
@@ -71,15 +72,24 @@ func Check(spec *swarm.ServiceSpec) error {
 	return err
 }
 
-// Scheduled reports whether a service asks for regular backups.
-func Scheduled(s *store.Service) bool { return s.Spec.Labels[label.Backup] != "" }
+// Scheduled reports whether a service gets regular backups. s may be nil.
+func Scheduled(v *store.View, s *store.Service) bool {
+	return s != nil && (asks(s.Spec.Labels) || Daily(v, s))
+}
+
+// asks reports whether labels have a schedule.
+func asks(labels map[string]string) bool {
+	return labels[label.Backup] != "" && !label.IsOff(labels[label.Backup])
+}
 
 // Warnings says which data of a service is not backed up, although its labels suggest so, and which backups are about to expire.
 func Warnings(v *store.View, s *store.Service) (out []string) {
 	for _, t := range Tightenings(v, s, time.Now()) {
 		out = append(out, t.String()+"; "+t.Advice(v))
 	}
-	if !Scheduled(s) {
+	if Daily(v, s) {
+		return out
+	} else if !asks(s.Spec.Labels) {
 		for _, key := range []string{label.BackupKeep, label.BackupBefore, label.BackupMode, label.BackupMaxPause} {
 			if s.Spec.Labels[key] != "" {
 				return append(out, fmt.Sprintf("label %s alone makes no regular backups: add a schedule such as %s=@daily", key, label.Backup))
@@ -90,12 +100,12 @@ func Warnings(v *store.View, s *store.Service) (out []string) {
 	if !HasTarget(v) {
 		out = append(out, "nothing is backed up yet: "+NoTarget)
 	}
-	template := &s.Spec.TaskTemplate
-	if len(covered(template)) == 0 {
-		out = append(out, "label "+label.Backup+" has no effect, because the service writes to no named volume on a node's own disk")
+	template := volumes.WithKept(s, &s.Spec.TaskTemplate)
+	if len(covered(s, template)) == 0 {
+		out = append(out, "label "+label.Backup+" has no effect, because the service has written to no volume on a node's own disk")
 	}
 	for _, m := range mountsOf(template) {
-		if reason := notCovered(m); reason != "" && !m.ReadOnly && m.Type != mount.TypeTmpfs {
+		if reason := notCovered(m); reason != "" && !m.ReadOnly && m.Type != mount.TypeTmpfs && !kept.IsAnchor(m.Source) {
 			out = append(out, fmt.Sprintf("the data in %q is not backed up, because %s", m.Target, reason))
 		}
 	}
@@ -113,15 +123,16 @@ func mountsOf(template *swarm.TaskSpec) []mount.Mount {
 }
 
 // covered returns the mounts that are backed up.
-func covered(template *swarm.TaskSpec) []mount.Mount {
-	return slices.DeleteFunc(volumes.Writable(template), func(m mount.Mount) bool { return notCovered(m) != "" })
+func covered(s *store.Service, template *swarm.TaskSpec) []mount.Mount {
+	return slices.DeleteFunc(volumes.Writable(volumes.WithKept(s, template)), func(m mount.Mount) bool { return notCovered(m) != "" })
 }
 
 // notCovered says why a writable mount is not backed up, or returns "" if it is.
 func notCovered(m mount.Mount) string {
 	switch o := m.VolumeOptions; {
-	case m.Type != mount.TypeVolume:
+	case m.Type != mount.TypeVolume, kept.IsAnchor(m.Source):
 		return "it is not in a volume"
+	case kept.Replaces(m): // it is, as soon as it has data
 	case m.Source == "" || strings.Contains(m.Source, ".Task.ID") || strings.Contains(m.Source, ".Task.Name"):
 		return "each task gets a new volume"
 	case o != nil && o.DriverConfig != nil && !volumes.OnOwnDisk(o.DriverConfig.Name, o.DriverConfig.Options):

@@ -61,16 +61,16 @@ func SetsOf(v *store.View, s *store.Service) (out []Set) {
 		case t.NodeID == "" && tasklife.Wanted(t):
 			pending[t.Slot] = t
 		case volumes.Finite(s) && tasklife.Ended(t):
-			if len(volumes.Owned(s.Spec.Mode, &spec.Template)) == 0 {
-				add(t.NodeID, expand(covered(&spec.Template), s, t.Slot, v.Node(t.NodeID)), nil)
+			if len(volumes.OwnedBy(s, &spec.Template)) == 0 {
+				add(t.NodeID, expand(covered(s, &spec.Template), s, t.Slot, v.Node(t.NodeID)), nil)
 			}
 		case tasklife.Wanted(t) || tasklife.In(t, tasklife.Stranded|tasklife.GivenUp):
-			add(t.NodeID, expand(covered(&spec.Template), s, t.Slot, v.Node(t.NodeID)), t)
+			add(t.NodeID, expand(covered(s, &spec.Template), s, t.Slot, v.Node(t.NodeID)), t)
 			served[t.Slot] = served[t.Slot] || tasklife.Started(t)
 		}
 	}
 	template := &s.Active().TaskTemplate
-	owned := volumes.Owned(s.Active().Mode, template)
+	owned := volumes.OwnedBy(s, template)
 	for slots < maxSlots && homeOf(v, s, expand(perSlot(owned), s, slots+1, nil)) != "" {
 		slots++ // the service was scaled down
 	}
@@ -82,7 +82,7 @@ func SetsOf(v *store.View, s *store.Service) (out []Set) {
 		if !placement.Usable(v.Node(home)) { // the task will not start there soon
 			delete(pending, slot)
 		}
-		add(home, expand(covered(template), s, slot, v.Node(home)), pending[slot])
+		add(home, expand(covered(s, template), s, slot, v.Node(home)), pending[slot])
 	}
 	for _, key := range slices.Sorted(maps.Keys(sets)) {
 		out = append(out, sets[key])
@@ -149,14 +149,14 @@ func SetWith(v *store.View, c *store.Volume) Set {
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if s := v.ServiceByName(name); s != nil && len(covered(&s.Active().TaskTemplate)) > 0 {
+		if s := v.ServiceByName(name); s != nil && len(covered(s, &s.Active().TaskTemplate)) > 0 {
 			found = append(found, slices.DeleteFunc(SetsOf(v, s), func(set Set) bool { return !slices.Contains(set.Copies, c) })...)
 		}
 	}
 	if len(found) == 0 {
 		return Set{Service: cmp.Or(c.Services...), NodeID: c.NodeID, Copies: []*store.Volume{c}}
 	}
-	return found[max(slices.IndexFunc(found, func(set Set) bool { return Scheduled(v.ServiceByName(set.Service)) }), 0)]
+	return found[max(slices.IndexFunc(found, func(set Set) bool { return Scheduled(v, v.ServiceByName(set.Service)) }), 0)]
 }
 
 // RepositoryOf returns the repository for a service's backups of a copy. It may not be stored yet. A volume that follows its slot has

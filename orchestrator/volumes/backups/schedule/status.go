@@ -108,11 +108,11 @@ func Statuses(v *store.View, now time.Time) (out []Status) {
 
 // StatusesOf is like Statuses, for one service.
 func StatusesOf(v *store.View, s *store.Service, now time.Time) (out []Status) {
-	if !Scheduled(s) {
+	if !Scheduled(v, s) {
 		return nil
 	}
 	seen := map[string]bool{}
-	for _, set := range SetsOf(v, s) {
+	for _, set := range RegularSets(v, s) {
 		for _, c := range set.Copies {
 			if status := statusOf(v, s, set, c, now); !seen[status.Repository] {
 				seen[status.Repository] = true
@@ -120,13 +120,16 @@ func StatusesOf(v *store.View, s *store.Service, now time.Time) (out []Status) {
 			}
 		}
 	}
+	if Daily(v, s) { // data on a share pins nothing
+		return out
+	}
 	return append(out, unreachable(v, s)...)
 }
 
 func statusOf(v *store.View, s *store.Service, set Set, c *store.Volume, now time.Time) Status {
 	r := RepositoryOf(v, set.Service, c)
 	out := Status{Service: set.Service, Volume: c.Name, NodeID: c.NodeID, Hostname: c.Hostname, Repository: r.Path, Newest: r.Newest.Time, Failed: r.Backup.Error, Waits: set.Obstacle(v)}
-	settings, err := SettingsOf(s.Spec.Labels)
+	settings, err := SettingsOf(LabelsOf(v, s))
 	switch {
 	case err != nil: // earlier versions accepted any value
 		out.Failed = err.Error()
@@ -139,6 +142,9 @@ func statusOf(v *store.View, s *store.Service, set Set, c *store.Volume, now tim
 	since := s.CreatedAt
 	if out.Newest.IsZero() {
 		since = later(s.UpdatedAt, c.CreatedAt) // the label or the volume may be new
+	}
+	if out.Newest.IsZero() && Daily(v, s) {
+		since = later(since, v.Cluster().UpdatedAt) // or the target
 	}
 	out.Deadline = settings.deadline(out.Newest, since)
 	out.Overdue = now.After(out.Deadline)
@@ -153,7 +159,7 @@ func unreachable(v *store.View, s *store.Service) (out []Status) {
 		if n == nil || spec == nil || !tasklife.Serves(t) && (!t.Dormant || t.Status.State != swarm.TaskStateReady) {
 			continue
 		}
-		for _, name := range expand(covered(&spec.Template), s, t.Slot, n) {
+		for _, name := range expand(covered(s, &spec.Template), s, t.Slot, n) {
 			if c := v.Volume(name, n.ID); c != nil && c.Remote && !seen[name] {
 				seen[name] = true
 				out = append(out, Status{Service: s.Spec.Name, Volume: name, NodeID: n.ID, Hostname: n.Hostname(), Failed: notOnDisk})
