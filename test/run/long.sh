@@ -62,6 +62,8 @@ step_simulations() {
 	tests ./meshd -run TestNothingCrossesStacks
 	tests ./overlay/floating/elect -elect.seeds "$(size 5 100)"
 }
+# no client loses or splits data with default settings, for 100 seeds
+step_data() { e2e Data -e2e.data-seeds="$(size 12 100)"; }
 # databases through 200 faults, transfers through power cuts, and 60 mistakes of an operator
 step_drills() {
 	test/tools/setup.sh disks

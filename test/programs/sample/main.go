@@ -12,6 +12,7 @@
 //	sample udp HOST:PORT      send one datagram, and print the answer (-timeout D)
 //	sample lookup NAME|ADDR   resolve a name or an address (-type T, -tcp, -reverse)
 //	sample lock FILE          hold a lock on FILE until SIGTERM, and record there whether another process had it
+//	sample record FILE WHEN JOURNAL  add a record to FILE, and say in JOURNAL which ones were there
 //	sample plugin SOCKET DIR  be a volume plugin with directories in DIR, and a log plugin that discards everything
 //	sample sleep [DURATION]   wait (default: forever) until SIGTERM
 //	sample hog                use 64 MiB of memory until SIGTERM
@@ -91,6 +92,8 @@ func run(ctx context.Context, args []string) error {
 		return show(rest)
 	case "lock":
 		return lock(ctx, rest)
+	case "record":
+		return record(ctx, rest)
 	case "plugin":
 		return plugin(ctx, rest)
 	case "sleep":
@@ -107,7 +110,7 @@ func run(ctx context.Context, args []string) error {
 	case "false":
 		return exitStatus(1)
 	}
-	return fmt.Errorf("unknown command %q: serve, get, probe, bench-serve, bench-client, transfer, udp, lookup, show, lock, plugin, sleep, hog or exit", command)
+	return fmt.Errorf("unknown command %q: serve, get, probe, bench-serve, bench-client, transfer, udp, lookup, show, lock, record, plugin, sleep, hog or exit", command)
 }
 
 // sleep accepts seconds, as sleep(1) does, or a Go duration. It returns nil after SIGTERM.
