@@ -18,7 +18,7 @@ func Wait(ctx context.Context, interval time.Duration) bool { return Sleep(ctx, 
 
 // Sleep waits for d, or until ctx ends. It returns false if ctx has ended.
 func Sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 { // timers that are due at once can crash the race detector of Go 1.26 under testing/synctest
+	if d <= 0 { // this needs no timer
 		return ctx.Err() == nil
 	}
 	select {

@@ -11,15 +11,12 @@ mapfile -t fuzzers < <(grep -rEo --include='*_test.go' --exclude-dir={build,node
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 
-# Go 1.26 now and then reports the end of -fuzztime as a failure (go.dev/issue/75804). A finding has further lines, which name its input.
-only_time_is_up() { grep -qzP '\n--- FAIL: \w+ \(\S+\)\n    context deadline exceeded\nFAIL\n' "$log" && echo "fuzz: that is no finding"; }
-
 trap 'exit 130' INT # an interrupted fuzzer reports success
 failed=()
 for fuzzer in "${fuzzers[@]}"; do
 	echo "=== $fuzzer"
 	# By default, Go spends up to a minute on minimizing each input that reaches new code.
-	if ! go test "${fuzzer% *}" -vet=off -run '^$' -fuzz "^${fuzzer#* }\$" -fuzztime "${FUZZTIME:-2m}" -fuzzminimizetime 50x | tee "$log" && ! only_time_is_up; then
+	if ! go test "${fuzzer% *}" -vet=off -run '^$' -fuzz "^${fuzzer#* }\$" -fuzztime "${FUZZTIME:-2m}" -fuzzminimizetime 50x | tee "$log"; then
 		failed+=("$fuzzer")
 	elif ! grep -q 'execs: [1-9]' "$log"; then
 		failed+=("$fuzzer tried no new input: it was skipped, or its known inputs need more than FUZZTIME")

@@ -92,7 +92,7 @@ func newBackend(d backendKey, name string) *backend {
 	return b
 }
 
-// newTransport returns a client for HTTP/2. That of Go 1.26 would repeat any request that a task resets with PROTOCOL_ERROR.
+// newTransport returns a client for HTTP/2. Unlike http.Transport, it takes a TLS connection that is wrapped for package pulse.
 func (b *backend) newTransport(dial coalesce.Dialer) *http2.Transport {
 	t, _ := http2.ConfigureTransports(&http.Transport{ // it fails only if it is called twice
 		IdleConnTimeout:        upstream.ReuseTime,
