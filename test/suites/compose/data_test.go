@@ -44,12 +44,13 @@ func (s side) wantQueue(t *testing.T, want string) {
 	}
 }
 
-// Like the projects of earlier releases, a stack has the data of an image's VOLUME in an anonymous volume.
+// A project continues with the data that a stack has in an image's VOLUME.
 func testAdoption(t *testing.T, s side) {
 	s.save("compose.yaml", `services: {db: {`+checkedStore+`, deploy: {placement: {constraints: [node.role==worker]}}}}`)
 	s.do(meshctl(), "stack", "deploy", "--detach=false", "-c", "compose.yaml", s.project).must(t)
 	s.compose("exec", "-T", "db", "/entrypoint", "add", "old").must(t)
-	s.compose("restart").mustFail(t, "would lose the data in /data")
+	s.compose("restart").must(t)
+	s.wantQueue(t, "old")
 	s.save("compose.yaml", `services: {db: {`+checkedStore+`}}`)
 	s.up().must(t)
 	s.wantQueue(t, "old")
@@ -58,7 +59,7 @@ func testAdoption(t *testing.T, s side) {
 	s.wantQueue(t, "old")
 }
 
-// The mount misses the image's VOLUME, so the data stays in an anonymous volume that only its node knows of.
+// The mount misses the image's VOLUME, so the data is in a volume that the file does not name. No other node may run the service.
 func testDrainNamesData(t *testing.T, s side) {
 	s.save("compose.yaml", `
 services:
@@ -67,9 +68,7 @@ services:
 	s.do(meshctl(), "stack", "deploy", "--detach=false", "-c", "compose.yaml", s.project).must(t)
 	s.compose("exec", "-T", "db", "/entrypoint", "add", "row").must(t)
 	worker := s.nodes[1].Name
-	if said := s.do(meshctl(), "node", "drain", "--wait", worker).must(t); !strings.Contains(said, "drained_db:/data") {
-		t.Errorf("the drain does not name the data:\n%s", said)
-	}
+	s.do(meshctl(), "node", "drain", "--wait", worker).mustFail(t, "drained_db.1.at.data")
 	s.do(meshctl(), "stack", "rm", s.project).must(t)
 	s.do(meshctl(), "node", "update", "--availability", "active", worker).must(t)
 }

@@ -69,7 +69,9 @@ func testOneWriter(c *cluster) {
 		c.running("node1", "files", 1)
 	}
 	create := func() {
-		c.createWriter("files", "type=bind,source="+dir, "--update-order", "start-first", "--constraint", "node.hostname==node2")
+		// Without the label, the leader would stop the old task first, and the node would have nothing to do.
+		c.createWriter("files", "type=bind,source="+dir, "--update-order", "start-first", "--constraint", "node.hostname==node2",
+			"--label", "mesh.volume=anywhere")
 	}
 	create()
 	starts(1)
