@@ -154,10 +154,10 @@ func TestEncryptedMeshNetwork(t *testing.T) {
 		t.Errorf("devices: %+v", d)
 	}
 	for obj, want := range map[object.Key]any{
-		object.Cipher{Addr: datapath.AddrOf(peer.Addr)}:                                        datapath.Cipher{Ifindex: 101, Inside: datapath.AddrOf(at)},
-		object.Inside{Addr: datapath.AddrOf(at)}:                                               datapath.AddrOf(peer.Addr),
-		object.InsideRoute{To: at}:                                                             link.Route{Ifindex: 101, Source: insideAddr("a")},
-		object.Encrypted{VNI: mesh.VNI}:                                                        datapath.EncryptedTunnel,
+		object.Cipher{Addr: datapath.AddrOf(peer.Addr)}: datapath.Cipher{Ifindex: 101, Inside: datapath.AddrOf(at)},
+		object.Inside{Addr: datapath.AddrOf(at)}:        datapath.AddrOf(peer.Addr),
+		object.InsideRoute{To: at}:                      link.Route{Ifindex: 101, Source: insideAddr("a")},
+		object.Encrypted{VNI: mesh.VNI}:                 datapath.EncryptedTunnel,
 		object.Endpoint{Key: datapath.EndpointKey{VNI: mesh.VNI, Addr: datapath.AddrOf(task)}}: datapath.TunnelEndpoint(peer.Addr),
 	} {
 		if k.held[obj] != want {

@@ -216,11 +216,11 @@ func TestLimitsOfRequests(t *testing.T) {
 	)
 	body := strings.Repeat("x", 1025)
 	for request, want := range map[string]string{
-		"GET / HTTP/1.1\r\nHost: shop.example\r\n\r\n":                                                 "200",
-		"GET / HTTP/1.1\r\nHost: slow.example\r\n\r\n":                                                 "504",
-		"GET / HTTP/1.1\r\nHost: shop.example\r\nX-Large: " + strings.Repeat("x", 80<<10) + "\r\n\r\n": "431",
-		"GET / HTTP/1.1\r\nHost: shop.example\r\nHost: other.example\r\n\r\n":                          "400",
-		"GET / HTTP/1.1\r\n\r\n": "400",
+		"GET / HTTP/1.1\r\nHost: shop.example\r\n\r\n":                                                                "200",
+		"GET / HTTP/1.1\r\nHost: slow.example\r\n\r\n":                                                                "504",
+		"GET / HTTP/1.1\r\nHost: shop.example\r\nX-Large: " + strings.Repeat("x", 80<<10) + "\r\n\r\n":                "431",
+		"GET / HTTP/1.1\r\nHost: shop.example\r\nHost: other.example\r\n\r\n":                                         "400",
+		"GET / HTTP/1.1\r\n\r\n":                                                                                      "400",
 		"POST / HTTP/1.1\r\nHost: shop.example\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nxx":                   "400",
 		"POST / HTTP/1.1\r\nHost: shop.example\r\nTransfer-Encoding: xchunked\r\n\r\n":                                "501",
 		"TRACE / HTTP/1.1\r\nHost: shop.example\r\n\r\n":                                                              "405",

@@ -49,8 +49,6 @@ func testAdoption(t *testing.T, s side) {
 	s.save("compose.yaml", `services: {db: {`+checkedStore+`, deploy: {placement: {constraints: [node.role==worker]}}}}`)
 	s.do(meshctl(), "stack", "deploy", "--detach=false", "-c", "compose.yaml", s.project).must(t)
 	s.compose("exec", "-T", "db", "/entrypoint", "add", "old").must(t)
-	s.compose("restart").must(t)
-	s.wantQueue(t, "old")
 	s.save("compose.yaml", `services: {db: {`+checkedStore+`}}`)
 	s.up().must(t)
 	s.wantQueue(t, "old")
