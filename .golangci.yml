@@ -19,6 +19,8 @@ linters:
         - (*net/http.ResponseController).SetWriteDeadline
         - (net/http.ResponseWriter).Write
         - (github.com/hashicorp/raft.SnapshotSink).Cancel
+    modernize:
+      disable: [embedlit] # the name of an embedded struct, such as Key, tells the reader which fields belong together
     staticcheck:
       checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022]
     lll: # test/run/lint.sh enables it for new lines

@@ -83,7 +83,7 @@ func check(t testing.TB, r io.Reader) {
 }
 
 func TestEncryption(t *testing.T) {
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateX25519Identity() //nolint:staticcheck // most users have such a key
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,10 +30,11 @@ func ParseRecipients(text string) ([]Recipient, error) {
 		var r Recipient
 		var err error
 		if strings.HasPrefix(line, "ssh-") {
-			r, err = agessh.ParseRecipient(line)
+			r, err = agessh.ParseRecipient(line) //nolint:staticcheck // users choose the kind of their key
 		} else {
 			var parsed []Recipient
-			if parsed, err = age.ParseRecipients(strings.NewReader(line)); err == nil {
+			parsed, err = age.ParseRecipients(strings.NewReader(line)) //nolint:staticcheck // likewise
+			if err == nil {
 				r = parsed[0]
 			}
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
-// A spec does not say all about the data of a task: its image may have volumes, and a bind mount may be for data or not. So the worker looks
+// A spec does not say all about a task's data: its image may have volumes, and a bind mount may be for data or not. So the worker looks
 // where the task writes: before it reports it as running, while it runs, and before it reports its end. A program such as Redis may write
 // only then, and the successor starts only after that report.
 

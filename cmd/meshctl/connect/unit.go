@@ -72,11 +72,10 @@ func (u unitWatch) await(ctx context.Context, conn net.Conn) error {
 // lastFailure returns the lines of the unit's log that say why its last run has ended.
 func lastFailure(log string) string {
 	const enough = 4
-	end := strings.LastIndex(log, "\nmeshd.service: Failed with result")
-	if end < 0 {
+	run, _, failed := strings.CutLast(log, "\nmeshd.service: Failed with result")
+	if !failed {
 		return "systemd restarts it again and again"
 	}
-	run := log[:end]
 	if start := strings.LastIndex(run, "\nStarting "); start >= 0 {
 		_, run, _ = strings.Cut(run[start+1:], "\n")
 	}

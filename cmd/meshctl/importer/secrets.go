@@ -41,7 +41,7 @@ const program = "/meshctl"
 
 // HandOver writes the secrets of the container that it runs in to w, encrypted for a public key.
 func HandOver(w io.Writer, key string) error {
-	to, err := age.ParseX25519Recipient(key)
+	to, err := age.ParseHybridRecipient(key)
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (m Mover) readBatch(ctx context.Context, name string, secrets []swarm.Secre
 	if err != nil {
 		return err
 	}
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func CopyLabels(labels, from map[string]string) map[string]string {
 	return labels
 }
 
-// recreationStep divides ForceUpdate of a project's tasks. Its remainder counts restarts, after which a task has the files of its predecessor.
+// recreationStep divides ForceUpdate of a project's tasks. Its remainder counts restarts, after which a task has its predecessor's files.
 const recreationStep = 1_000_000
 
 // Recreations returns how often a value of ForceUpdate has asked for new containers.

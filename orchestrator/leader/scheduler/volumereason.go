@@ -129,9 +129,9 @@ func roughAge(since, now time.Time) (text string, until time.Time) {
 // other errors.
 func WaitsForVolume(taskErr string) (reason, advice string) {
 	text, waits := strings.CutPrefix(taskErr, NoNode+" ("+VolumeAway)
-	i := strings.LastIndex(text, "; ")
-	if !waits || i < 0 {
+	reason, advice, ok := strings.CutLast(text, "; ")
+	if !waits || !ok {
 		return "", ""
 	}
-	return VolumeAway + text[:i], strings.TrimSuffix(text[i+2:], ")")
+	return VolumeAway + reason, strings.TrimSuffix(advice, ")")
 }

@@ -179,7 +179,8 @@ func (l *launcher) gracePeriod(t *store.Task) time.Duration {
 // explainWait names the predecessor in the status of a task that writes data or wakes. The node replaces the status at the start.
 func (l *launcher) explainWait(s *slot, t *store.Task, d *decision) {
 	old := l.stoppingTask(s.olderThan(t))
-	if old == nil || tasklife.Problem(t) != "" || l.mayOvertake(old) || len(volumes.Writable(&l.withKept().TaskTemplate)) == 0 && !FellAsleep(old) {
+	if old == nil || tasklife.Problem(t) != "" || l.mayOvertake(old) ||
+		len(volumes.Writable(&l.withKept().TaskTemplate)) == 0 && !FellAsleep(old) {
 		return
 	}
 	if t.Status.State != swarm.TaskStateReady || l.now.Sub(old.UpdatedAt) < stopPoll {

@@ -26,7 +26,9 @@ func TestNamesSayAllAboutTheirMounts(t *testing.T) {
 }
 
 func TestOtherNamesAreNotKept(t *testing.T) {
-	for _, name := range []string{"data", "db.data-1", "db.at.data", "db.1.at.", "db.1.at.a--b", "db.1.at...-etc", "db.1.at.a_2fb", "db.1.at.a_z"} {
+	for _, name := range []string{
+		"data", "db.data-1", "db.at.data", "db.1.at.", "db.1.at.a--b", "db.1.at...-etc", "db.1.at.a_2fb", "db.1.at.a_z",
+	} {
 		if v, is := Parse(name); is {
 			t.Errorf("%s reads as %+v", name, v)
 		}

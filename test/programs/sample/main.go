@@ -110,7 +110,8 @@ func run(ctx context.Context, args []string) error {
 	case "false":
 		return exitStatus(1)
 	}
-	return fmt.Errorf("unknown command %q: serve, get, probe, bench-serve, bench-client, transfer, udp, lookup, show, lock, record, plugin, sleep, hog or exit", command)
+	return fmt.Errorf("unknown command %q: serve, get, probe, bench-serve, bench-client, transfer, udp, lookup, "+
+		"show, lock, record, plugin, sleep, hog or exit", command)
 }
 
 // sleep accepts seconds, as sleep(1) does, or a Go duration. It returns nil after SIGTERM.

@@ -120,7 +120,9 @@ func (r *dataRun) composeFile(subjects []*subject) string {
 			}
 			mounts = append(mounts, m)
 		}
-		deploy := map[string]any{"replicas": s.count, "update_config": map[string]any{"monitor": "1s"}, "restart_policy": map[string]any{"delay": "1s"}}
+		deploy := map[string]any{
+			"replicas": s.count, "update_config": map[string]any{"monitor": "1s"}, "restart_policy": map[string]any{"delay": "1s"},
+		}
 		if s.count == 0 {
 			deploy["mode"] = "global"
 			delete(deploy, "replicas")

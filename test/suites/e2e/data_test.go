@@ -81,7 +81,8 @@ func runData(t *testing.T, first, seeds int, clients func(seed int) []string) {
 		{"reboot", r.reboot, true}, {"scale", r.scale, false}}
 	r.rng.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
 	// A task that writes only when it stops has shown no data before its first update.
-	for _, step := range slices.Concat([]dataStep{{"deploy", r.update, false}, {"update", r.update, false}}, steps, []dataStep{{"update", r.update, false}}) {
+	update := dataStep{"update", r.update, false}
+	for _, step := range slices.Concat([]dataStep{{"deploy", r.update, false}, update}, steps, []dataStep{update}) {
 		step.do([]string{"node2", "node3"}[r.rng.IntN(2)])
 		r.settle(step.name, func(*subject) bool { return true })
 		for _, s := range r.subjects {
@@ -191,7 +192,7 @@ func (r *dataRun) settleWithout(node string) {
 // quietTime lets a task write late, and its node notice that.
 const quietTime = 3 * time.Second
 
-// settle waits until no task has changed for quietTime. All replicas of the subjects for which full is true must run, on other nodes than away.
+// settle waits until no task has changed for quietTime. All replicas of the subjects for which full is true must run, and not on away.
 func (r *dataRun) settle(what string, full func(*subject) bool, away ...string) {
 	r.t.Helper()
 	var last uint64

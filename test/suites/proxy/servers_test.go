@@ -202,7 +202,7 @@ func TestS3(t *testing.T) {
 	needSite(t)
 	t.Parallel()
 	s := newService(t, "http")
-	cmd := exec.Command(need.Path("build/s3/versitygw"), "--access", "user", "--secret", "secret", "--region", "test",
+	cmd := exec.Command(need.Path("build/s3/versitygw"), "--access", "user", "--secret", "secret", "--region", "us-east-1",
 		"--port", s.address(0).String(), "--quiet", "posix", "--sidecar", root+tempDir(t), root+tempDir(t))
 	cmd.Env, cmd.SysProcAttr = []string{}, &syscall.SysProcAttr{Setpgid: true}
 	start(t, cmd)

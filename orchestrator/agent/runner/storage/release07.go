@@ -22,7 +22,8 @@ func (st *Store) sparedIn07(c container.InspectResponse) bool {
 		return !isKept && !m.ReadOnly && (m.Type == mount.TypeVolume && m.Source != "" || kept.MayBindData(m))
 	}
 	for _, m := range keepable(c) {
-		if volumes.Anonymous(m.Name) && slices.ContainsFunc(c.HostConfig.Mounts, stray) && (search{modified: engineTime(c.Created)}).finds(m.Source) {
+		if volumes.Anonymous(m.Name) && slices.ContainsFunc(c.HostConfig.Mounts, stray) &&
+			(search{modified: engineTime(c.Created)}).finds(m.Source) {
 			return true
 		}
 	}

@@ -37,7 +37,7 @@ type flow struct {
 
 func load(t *testing.T, dir string) *tree {
 	s := &tree{
-		Info:     types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Defs: map[*ast.Ident]types.Object{}, Uses: map[*ast.Ident]types.Object{}},
+		Types: map[ast.Expr]types.TypeAndValue{}, Defs: map[*ast.Ident]types.Object{}, Uses: map[*ast.Ident]types.Object{},
 		packages: map[string]*types.Package{}, files: map[*ast.File]string{}, bodies: map[types.Object]ast.Node{}, flows: map[*types.Var][]flow{},
 	}
 	var own [][]string // dependencies first

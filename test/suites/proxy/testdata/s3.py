@@ -3,7 +3,7 @@ import hashlib, io, json, socket, sys
 
 import boto3, boto3.s3.transfer, botocore.config, botocore.exceptions
 
-session, resolve = boto3.Session(region_name="test"), socket.getaddrinfo
+session, resolve = boto3.Session(region_name="us-east-1"), socket.getaddrinfo
 
 
 def client(secret):
