@@ -70,7 +70,10 @@ func (p *Plan) diffClients(have, want []Client) {
 	held := byAddr(have)
 	for _, c := range want {
 		// Each address has an entry of its own: an earlier process may have written only some of them.
-		if slices.ContainsFunc(c.Addrs, func(a ClientAddr) bool { return !slices.Equal(held[a].Addrs, c.Addrs) }) {
+		differs := func(a ClientAddr) bool {
+			return held[a].ByPacket != c.ByPacket || !slices.Equal(held[a].Addrs, c.Addrs)
+		}
+		if slices.ContainsFunc(c.Addrs, differs) {
 			p.PutClients = append(p.PutClients, c)
 		}
 	}

@@ -66,7 +66,7 @@ func normalizeClients(clients []Client) ([]Client, error) {
 			taken[a] = true
 		}
 		if len(addrs) > 0 {
-			out = append(out, Client{addrs})
+			out = append(out, Client{addrs, c.ByPacket})
 		}
 	}
 	slices.SortFunc(out, func(a, b Client) int { return a.Addrs[0].Compare(b.Addrs[0]) })

@@ -79,6 +79,8 @@ func (s State) EntryTargets() []Target {
 // containers have the same address.
 type Client struct {
 	Addrs []ClientAddr
+	// ByPacket keeps its connections from being translated at the socket, so that its own firewall sees the VIPs.
+	ByPacket bool
 }
 
 // ClientAddr is an address of a container on a network.

@@ -117,15 +117,19 @@ func clientOf(c ipvs.Client) clientEntry {
 	var out clientEntry
 	for i, a := range c.Addrs[:min(len(c.Addrs), clientNetworks)] {
 		out.Networks[i] = clientKeyOf(a)
-		out.Count++
+		if !c.ByPacket {
+			out.Count++
+		}
 	}
 	return out
 }
 
 func (c clientEntry) client() ipvs.Client {
-	var out ipvs.Client
-	for _, k := range c.Networks[:min(c.Count, clientNetworks)] {
-		out.Addrs = append(out.Addrs, ipvs.ClientAddr{VNI: k.VNI, Addr: k.Addr.netip()})
+	out := ipvs.Client{ByPacket: c.Count == 0}
+	for _, k := range c.Networks {
+		if k != (clientKey{}) {
+			out.Addrs = append(out.Addrs, ipvs.ClientAddr{VNI: k.VNI, Addr: k.Addr.netip()})
+		}
 	}
 	return out
 }

@@ -22,8 +22,6 @@ type container struct {
 	// hosts are the extra lines of its /etc/hosts.
 	hosts []string
 	stack string
-	// managesNetwork is true if it may have a firewall of its own.
-	managesNetwork bool
 	// device is set if the trace begins at one instead.
 	device *protocol.Device
 }
@@ -59,7 +57,7 @@ func findContainer(v View, attached []attachment, ref string) (container, error)
 		slot, _, _ := strings.Cut(strings.TrimPrefix(name, a.ServiceName+"."), ".")
 		c := container{name: name, task: a.Task.ID, service: a.ServiceName, hasGateway: a.WayOut, stack: a.Service.Labels[store.StackLabel]}
 		if spec := a.Task.Spec.ContainerSpec; spec != nil {
-			c.hosts, c.managesNetwork = spec.Hosts, plan.ManagesNetwork(spec)
+			c.hosts = spec.Hosts
 		}
 		for _, at := range a.Task.NetworksAttachments {
 			for _, n := range v.Networks {

@@ -16,8 +16,6 @@ type tracedPath struct {
 	vip, published, ownNode, floating bool
 	// limited says that network policy limits the container's connections.
 	limited bool
-	// ownFirewall says that the container may have firewall rules.
-	ownFirewall bool
 }
 
 // limits returns the rows of the table in docs/like-docker.md that apply to a path. The doctor names the others.
@@ -35,7 +33,6 @@ func (r tracedPath) limits() (out []string) {
 			"and so are packets with more than four IPv6 extension headers"},
 		{r.udp && (r.vip || r.published), "one source port should reach a task in one way only: " +
 			"directly, by its virtual IP, or through one node"},
-		{r.vip && r.ownFirewall, "a firewall in the task may see the address of one of the service's tasks, not the virtual IP"},
 		{r.limited, "under network policy, the node asks the task's name servers; a UDP response after two idle minutes is a new connection; " +
 			"and forbidden packets with IP options get no refusal"},
 		{r.floating, "when a floating address moves, connections of its two holders may break, and others need keepalives after a power cut"},
@@ -50,7 +47,6 @@ func (r tracedPath) limits() (out []string) {
 // noteLimits adds the limits of the path to an address.
 func (t *tracer) noteLimits(to netip.Addr) {
 	r := tracedPath{udp: t.protocol == policy.UDP, ipv6: to.Is6(), ownNode: slices.Contains(t.held.NodeAddrs, to)}
-	r.ownFirewall = t.from.managesNetwork
 	r.published = slices.ContainsFunc(t.trace.Steps, func(s Step) bool { return s.Hop == "port" })
 	r.vip = slices.ContainsFunc(t.held.Services, func(s ipvs.Service) bool { return s.VIP == to && !s.Published() })
 	r.floating = slices.ContainsFunc(t.view.Settings.Floating, func(f floating.Address) bool { return f.Addr == to })

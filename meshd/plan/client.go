@@ -13,7 +13,8 @@ func clients(in Input) []ipvs.Client {
 	}
 	var out []ipvs.Client
 	for _, t := range in.Tasks {
-		var c ipvs.Client
+		spec := t.Task.Spec.ContainerSpec
+		c := ipvs.Client{ByPacket: spec != nil && managesNetwork(spec)}
 		for _, at := range t.Task.NetworksAttachments {
 			id, ok := vni[at.Network.ID]
 			if !ok {

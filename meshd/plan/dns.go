@@ -151,7 +151,7 @@ func byOwnRoutes(a protocol.Assignment, in Input, ingress string) []netip.AddrPo
 	}
 	hasIPv6 := slices.ContainsFunc(a.Task.NetworksAttachments, func(at swarm.NetworkAttachment) bool {
 		return at.Network.ID == ingress && slices.ContainsFunc(at.Addresses, func(p netip.Prefix) bool { return p.Addr().Is6() })
-	}) || ManagesNetwork(spec)
+	}) || managesNetwork(spec)
 	return slices.DeleteFunc(nameservers(spec.DNSConfig), func(server netip.AddrPort) bool {
 		has := func(i Interface) bool { return slices.Contains(i.Addrs, server.Addr()) }
 		return server.Addr().Is6() && !hasIPv6 || slices.ContainsFunc(in.Interfaces, has) || slices.ContainsFunc(in.Floating, has)
@@ -199,8 +199,8 @@ func ContainerName(a protocol.Assignment) string {
 	return a.ServiceName + "." + slot + "." + a.Task.ID
 }
 
-// ManagesNetwork reports whether a container may change its own addresses, routes and firewall.
-func ManagesNetwork(spec *swarm.ContainerSpec) bool {
+// managesNetwork reports whether a container may change its own addresses, routes and firewall.
+func managesNetwork(spec *swarm.ContainerSpec) bool {
 	netAdmin := func(name string) bool { return name == "ALL" || strings.HasSuffix(name, "NET_ADMIN") }
 	privileged := spec.Labels[label.Privileged]
 	return slices.ContainsFunc(spec.CapabilityAdd, netAdmin) || privileged != "" && !label.IsOff(privileged)

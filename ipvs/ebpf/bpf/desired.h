@@ -200,7 +200,7 @@ struct client_key {
 
 /* The networks of a container, with its address on each. */
 struct client {
-	__u32 count;
+	__u32 count; /* of the networks whose VIPs are translated at the socket */
 	struct client_key networks[CLIENT_NETWORKS];
 };
 

@@ -83,7 +83,7 @@ static __always_inline void holder_of(struct scratch *s, __u32 vni, const struct
 	s->holder.vni = vni;
 	s->holder.addr = *addr;
 	c = bpf_map_lookup_elem(&clients, &s->holder);
-	if (c && c->count)
+	if (c)
 		s->holder = c->networks[0];
 }
 

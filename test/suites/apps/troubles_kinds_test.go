@@ -76,14 +76,14 @@ var troubles = []trouble{
 	{"rule: DOCKER-USER misses the tasks of", func(s *shop) (string, func()) {
 		repairs.Provoke(s.t, s.lab.Name())
 		s.must(s.lab.Exec("node3", exec.Command("sh", "-c", // the chain may exist
-			"iptables -w -N DOCKER-USER; iptables -w -A DOCKER-USER -i br-+ -d 169.254.169.254 -j DROP; iptables -w -I FORWARD -j DOCKER-USER")))
-		s.awaitOnlyProblem("machine_fault", "169.254.169.254")
+			"iptables -w -N DOCKER-USER; iptables -w -A DOCKER-USER -i br-+ -d 192.0.2.1 -j DROP; iptables -w -I FORWARD -j DOCKER-USER")))
+		s.awaitOnlyProblem("machine_fault", "192.0.2.1")
 		return "node3", func() {
-			s.do("policy restrict 169.254.169.254/32")
+			s.do("policy restrict 192.0.2.1/32")
 			s.awaitCalm()
 			s.must(s.lab.Exec("node3", exec.Command("sh", "-ec",
 				"iptables -w -D FORWARD -j DOCKER-USER; iptables -w -F DOCKER-USER")))
-			s.do("policy restrict --rm 169.254.169.254/32")
+			s.do("policy restrict --rm 192.0.2.1/32")
 		}
 	}},
 	{"link: partition of", func(s *shop) (string, func()) {

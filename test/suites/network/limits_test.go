@@ -47,7 +47,7 @@ func TestLimitsAreNamed(t *testing.T) {
 	s.meshctl("address", "create", floating)
 	repairs.Provoke(t, s.Name())
 	node.sh(t, "ip address add 2001:db8::1/128 dev lo; iptables -w -I DOCKER-USER -p tcp --dport 5000 -j DROP")
-	node.sh(t, "iptables -w -I DOCKER-USER -i br-+ -d 169.254.169.254 -j DROP")
+	node.sh(t, "iptables -w -I DOCKER-USER -i br-+ -d 192.0.2.1 -j DROP")
 	// As vmxnet3 does, the second node's card gives TCP in the tunnel a wrong checksum.
 	need.Programs(t, "ethtool")
 	s.nodes[1].sh(t, `ethtool -K eth0 tx off; nft 'table netdev card { chain out { type filter hook egress device eth0 priority 0;
