@@ -109,7 +109,8 @@ func TestStackDiff(t *testing.T) {
 	s.want(0, "diff", "No changes.", "!Updating", "!--detach")
 	for _, c := range []struct{ old, new, want string }{
 		{"web:1", "web:2", "~ Image: web:1 -> web:2|replaces 2 tasks: shop_web.1 on node1, shop_web.2 on node1|!shop_cache"},
-		{"plain", `"\e[2J"`, `~ Env.MODE: plain -> \x1b[2J`},
+		{"plain", "fancy", "~ Env.MODE: (hidden) -> (hidden)|!plain|!fancy"},
+		{"mesh.vip", `note: "\e[2J", mesh.vip`, `Labels.note: \x1b[2J`},
 		{"8080", "9090", "~ Port: 8080:80/tcp ingress -> 9090:80/tcp ingress|!replaces"},
 		{"a.example", "b.example", "~ Host name: a.example.com -> b.example.com"},
 		{"replicas: 2", "replicas: 0", "Replicas: 2 -> 0|stops 2 tasks"},

@@ -131,7 +131,11 @@ func (c *composeText) scan(node *yaml.Node, parent string) {
 		}
 		var plain any
 		if err := value.Decode(&plain); err == nil && fmt.Sprint(plain) != value.Value {
-			c.warnings = append(c.warnings, fmt.Sprintf("%s:%d: %s.%s: %s without quotes is a %s and becomes %v", c.name, value.Line, parent, key.Value, value.Value, kind, plain))
+			change := fmt.Sprintf("%s without quotes is a %s and becomes %v", value.Value, kind, plain)
+			if parent == "environment" { // it may be a password
+				change = "the value without quotes is a " + kind + ", and becomes another text"
+			}
+			c.warnings = append(c.warnings, fmt.Sprintf("%s:%d: %s.%s: %s", c.name, value.Line, parent, key.Value, change))
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package hide keeps the passwords in labels, options and errors from viewers. Operators get them, because Docker's clients scale and
-// restart a service by sending its whole spec back.
+// Package hide keeps the values of variables, and the passwords in labels, options and errors, from viewers. Operators get them, because
+// Docker's clients scale and restart a service by sending its whole spec back.
 package hide
 
 import (

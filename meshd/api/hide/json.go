@@ -77,7 +77,7 @@ func endOfString(in []byte, begin int) (end int, plain bool) {
 func (f *filter) replacement(quoted []byte, plain bool) []byte {
 	parent, key := f.keys[f.depth-1], f.keys[f.depth]
 	isLabel, isOption := string(parent) == "Labels", string(parent) == "Options" || string(parent) == "DriverOpts"
-	if !isLabel && !isOption && (string(key) == "Env" || bytes.IndexByte(quoted, '=') < 0 && bytes.IndexByte(quoted, '@') < 0) {
+	if !isLabel && !isOption && bytes.IndexByte(quoted, '=') < 0 && bytes.IndexByte(quoted, '@') < 0 {
 		return nil
 	}
 	value, shown := string(quoted[1:len(quoted)-1]), redact.Hidden
@@ -87,6 +87,8 @@ func (f *filter) replacement(quoted []byte, plain bool) []byte {
 		shown = label(f.user, string(key), value)
 	case isOption:
 		shown = redact.Option(string(key), value)
+	case string(key) == "Env":
+		shown = redact.Variable(value)
 	default:
 		shown = redact.Text(value)
 	}

@@ -19,9 +19,9 @@ func FuzzJSON(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string, size uint8) {
 		text = string([]rune(text))
 		type object = map[string]any
-		encode := func(private, other string) []byte {
+		encode := func(private, variable, other string) []byte {
 			spec := object{
-				"Labels": object{"a": other, "Env": other, "mesh.http.users": private}, "Env": []string{text}, "Args": []string{other, other},
+				"Labels": object{"a": other, "Env": other, "mesh.http.users": private}, "Env": []string{variable}, "Args": []string{other, other},
 				"Mounts":     []any{object{}, object{"Options": object{"o": private, "type": text}}},
 				"DriverOpts": object{"x": private}, "Options": []string{other}, "Index": 9007199254740993,
 			}
@@ -30,10 +30,10 @@ func FuzzJSON(f *testing.F) {
 		}
 		var got bytes.Buffer
 		w := JSON(&got, access.User{Role: access.Viewer})
-		for part := range slices.Chunk(encode(text, text), int(size)+1) {
+		for part := range slices.Chunk(encode(text, text, text), int(size)+1) {
 			w.Write(part)
 		}
-		if want := encode(redact.Option("o", text), redact.Text(text)); !bytes.Equal(got.Bytes(), want) {
+		if want := encode(redact.Option("o", text), redact.Variable(text), redact.Text(text)); !bytes.Equal(got.Bytes(), want) {
 			t.Errorf("got %s, want %s", &got, want)
 		}
 	})

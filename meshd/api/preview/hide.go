@@ -5,13 +5,15 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/redact"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Plans end up in the logs of CI, and many stacks have passwords in variables, labels and arguments.
+// Plans end up in the logs of CI, and many stacks have passwords in labels and arguments.
 var (
 	sensitiveName  = regexp.MustCompile(`(?i)\..*(pass|pwd|secret|token|key|credential|auth|users|salt|dsn|webhook|request-?header)`)
 	sensitiveValue = regexp.MustCompile(`(?i)://\S*@|(pass|password|secret|token|key)"?[=: ]`)
@@ -28,8 +30,11 @@ const longSecret = 1 << 10
 // secrets has the data of secrets.
 type secrets [][]byte
 
-// sensitive reports whether the value of a field contains the data of a secret, or seems to contain a password.
+// sensitive reports whether the value of a field is that of a variable, contains the data of a secret, or seems to contain a password.
 func (s secrets) sensitive(name, value string) bool {
+	if value != "" && strings.HasPrefix(name, "Env.") || strings.HasSuffix(name, label.PreStart) && redact.Label(label.PreStart, value) != value {
+		return true
+	}
 	text := []byte(value)
 	return value != "" && !slices.Contains(publicFields, name) && (sensitiveName.MatchString(name) || sensitiveValue.Match(text) ||
 		slices.ContainsFunc(s, func(data []byte) bool { return bytes.Contains(text, data) }))

@@ -40,11 +40,12 @@ func TestSettingsAndHistoryHidePasswords(t *testing.T) {
 	}
 	c.Store().View(func(v *store.View) {
 		settings := Settings(v, swarm.Service{Spec: specWith("2"), PreviousSpec: new(specWith("1"))})
-		check(settings["Spec"], "token:2", "api_key", "DB_PASSWORD=(hidden) ", "LEVEL=2 UNSET")
+		check(settings["Spec"], "token:2", "api_key", "DB_PASSWORD=(hidden) ", "LEVEL=(hidden) UNSET")
 		check(settings["PreviousSpec"], "DB_PASSWORD="+hiddenEarlier, "COPY=(hidden) ")
 		from := &store.Deploy{Services: map[string]string{"web": "1", "old": "1"}, Files: map[string]uint64{"s": 1}}
 		to := &store.Deploy{Services: map[string]string{"web": "2", "new": "2"}, Files: map[string]uint64{"s": 2}}
-		check(Between(v, from, to), "update secret api_key", "create service new", "remove service old", "{Env.LEVEL 1 2}", "{Env.DB_PASSWORD (hidden) (hidden)}")
+		check(Between(v, from, to), "update secret api_key", "create service new", "remove service old",
+			"{Env.LEVEL (hidden) (hidden)}", "{Env.DB_PASSWORD (hidden) (hidden)}")
 		if p := Between(v, to, to); p.Changes() {
 			t.Errorf("a deploy differs from itself: %v", p)
 		}

@@ -59,7 +59,7 @@ func TestUpdateOfInvalidStoredService(t *testing.T) {
 		`"a\nb" has a line break`:      func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Hostname = "a\nb" },
 		"secret not found: other":      func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Secrets[0].SecretName = "other" },
 		"config not found: other":      func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Configs[0].ConfigName = "other" },
-		`"=y" has no name`:             func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Env = []string{"=x", "=y"} },
+		"variable 2 has no name":       func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Env = []string{"=x", "=y"} },
 		"invalid memory value 4194305": func(s *swarm.ServiceSpec) { s.TaskTemplate.Resources.Limits.MemoryBytes++ },
 	} {
 		update("", change).Want(400, want)

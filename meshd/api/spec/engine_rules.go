@@ -28,9 +28,9 @@ var localVolume = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
 var rlimits = []string{"as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio", "rttime", "sigpending", "stack"}
 
 func processViolations(c *swarm.ContainerSpec) (out violations) {
-	for _, e := range c.Env {
+	for i, e := range c.Env {
 		if e == "" || e[0] == '=' {
-			out.add(cause{rule: "variable", value: e}, fault.Invalid("ContainerSpec: Env: %q has no name", e))
+			out.add(cause{rule: "variable", value: e}, fault.Invalid("ContainerSpec: Env: variable %d has no name", i+1))
 		}
 	}
 	if c.Dir != "" && !path.IsAbs(c.Dir) {

@@ -4,6 +4,8 @@ package redact
 import (
 	"regexp"
 	"strings"
+
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // Hidden replaces a value.
@@ -23,10 +25,18 @@ var (
 
 // Label returns what may be shown of the value of a label.
 func Label(key, value string) string {
-	if value != "" && privateLabel.MatchString(key) {
+	if value != "" && privateLabel.MatchString(key) || key == label.PreStart && strings.Contains(strings.ToLower(value), `"environment"`) {
 		return Hidden
 	}
 	return Text(value)
+}
+
+// Variable returns what may be shown of NAME=VALUE. No name tells whether a value is secret.
+func Variable(variable string) string {
+	if name, value, _ := strings.Cut(variable, "="); value != "" {
+		return name + "=" + Hidden
+	}
+	return variable
 }
 
 // Option returns what may be shown of an option of a volume, network or log driver.

@@ -15,7 +15,7 @@ export function Settings({ service }: { service: Service }) {
   return (
     <>
       <div class="filters">
-        <p>The current settings, in the form of a stack file. Values that look like passwords are hidden.</p>
+        <p>The current settings, in the form of a stack file. Variables and passwords are hidden.</p>
         {lines.some(l => l.change) && (
           <label class="check">
             <input type="checkbox" checked={marked} onChange={e => setMarked(e.currentTarget.checked)} /> Mark the last
