@@ -106,7 +106,10 @@ func TestStackDeployNamesCompose(t *testing.T) {
 	s.want(2, "diff", "!compose up")
 	s.saveProject("web: {env_file: app.env, container_name: www, volumes: ['./d:/d'], user: '${WHO:-1}'}")
 	s.saveFiles(".env", "WHO=2", "app.env", `A="b"`, "compose.override.yml", "")
-	s.want(0, "up --resolve-image never -c compose.yaml shop", "meshctl compose up", "read .env;", "compose.override.yml", "app.env", "relative bind", "ignores container_name")
+	const up = "up --resolve-image never -c compose.yaml shop"
+	s.want(1, up, "does not read .env: export WHO")
+	t.Setenv("WHO", "")
+	s.want(0, up, "meshctl compose up", "compose.override.yml", "app.env", "relative bind", "ignores container_name")
 }
 
 func TestUnlimitedRestartsAreOneVersion(t *testing.T) {

@@ -28,9 +28,6 @@ func (s *composeSource) printDifferences(w io.Writer, stack *specs.Stack) {
 		fmt.Fprintf(w, "Note: reading the Compose Specification instead of the format of \"docker stack\" (%.200s). "+
 			"It has other rules for merging files, for && in commands and for ranges of ports.\n", terminal.Printable(s.fallback.Error()))
 	}
-	if len(s.onlyInDotEnv()) > 0 {
-		all = append(all, "does not read .env")
-	}
 	if len(s.names) == 1 && slices.Contains(cli.DefaultFileNames, filepath.Base(s.names[0])) {
 		for _, name := range cli.DefaultOverrideFileNames {
 			if _, err := os.Stat(filepath.Join(s.dir, name)); err == nil {
@@ -71,7 +68,7 @@ func printDeprecated(w io.Writer, all dockertypes.Services) {
 
 func differencesOf(service map[string]any) (all []string) {
 	for _, key := range composeKeys {
-		if service[key] != nil && service[key] != false {
+		if service[key] != nil && service[key] != false && service[key] != "none" {
 			all = append(all, "ignores "+key)
 		}
 	}

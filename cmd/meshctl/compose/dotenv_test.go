@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestWarnsOfVariablesThatOnlyDotEnvHas(t *testing.T) {
+func TestFindsVariablesThatOnlyDotEnvHas(t *testing.T) {
 	t.Setenv("SHOP_EXPORTED", "1")
 	for _, dotEnv := range []string{
 		"SHOP_TAG=1.1\nSHOP_EXPORTED=2\nSHOP_UNUSED=3\nSHOP_ESCAPED=4\n",
@@ -21,9 +21,8 @@ func TestWarnsOfVariablesThatOnlyDotEnvHas(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(s.dir, ".env"), []byte(dotEnv), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		var out strings.Builder
-		if s.warn(&out, nil); !strings.HasSuffix(out.String(), "to use them: SHOP_TAG\n") {
-			t.Errorf("%q: got %q, want a warning about SHOP_TAG only", dotEnv, &out)
+		if got := strings.Join(s.onlyInDotEnv(), " "); got != "SHOP_TAG" {
+			t.Errorf("%q: got %q, want SHOP_TAG only", dotEnv, got)
 		}
 	}
 }

@@ -101,7 +101,7 @@ func (s *composeSource) onlyInDotEnv() (names []string) {
 	if info, err := os.Stat(path); s.raw || err != nil || !info.Mode().IsRegular() { // a password manager may put a pipe there
 		return nil
 	}
-	data, _ := input.ReadFile(path) // errors only cost a warning
+	data, _ := input.ReadFile(path) // then Compose fails too
 	data, _ = input.DecodeText(path, data)
 	defined, _ := dotenv.UnmarshalBytesWithLookup(data, func(string) (string, bool) { return "", true })
 	for _, text := range s.texts {
@@ -109,7 +109,7 @@ func (s *composeSource) onlyInDotEnv() (names []string) {
 		if text.root == nil || text.root.Decode(&values) != nil {
 			continue
 		}
-		for name := range template.ExtractVariables(values, nil) {
+		for _, name := range slices.AppendSeq(passedVariables(values), maps.Keys(template.ExtractVariables(values, nil))) {
 			_, exported := os.LookupEnv(name)
 			if _, found := defined[name]; found && !exported {
 				names = append(names, name)
@@ -118,6 +118,25 @@ func (s *composeSource) onlyInDotEnv() (names []string) {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// passedVariables returns the variables that the services of a file list without a value.
+func passedVariables(file map[string]any) (names []string) {
+	for _, service := range services(file) {
+		switch variables := service["environment"].(type) {
+		case []any:
+			for _, v := range variables {
+				names = append(names, fmt.Sprint(v)) // one with a value matches no name
+			}
+		case map[string]any:
+			for name, value := range variables {
+				if value == nil {
+					names = append(names, name)
+				}
+			}
+		}
+	}
+	return names
 }
 
 // readEnvFiles reads the files of a stack's env_file by Docker's rules. It returns their variables, and the files that exist.

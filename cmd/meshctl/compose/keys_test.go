@@ -12,6 +12,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/schema"
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
 )
 
 // rest contains the objects that the services in testdata/keys.txt refer to.
@@ -62,6 +64,10 @@ func checkKeys(t *testing.T, dir, table string) string {
 			continue
 		}
 		c := keyCase{fmt.Sprint("s", len(cases)), cells[0], cells[1], cells[2]}
+		if c.want == "refused" {
+			checkRefused(t, c)
+			continue
+		}
 		cases = append(cases, c)
 		image := "image: x, "
 		if c.key == "image" || c.key == "extends" {
@@ -93,6 +99,14 @@ func checkKeys(t *testing.T, dir, table string) string {
 		}
 	}
 	return text
+}
+
+func checkRefused(t *testing.T, c keyCase) {
+	t.Helper()
+	file := clitest.File(t, "services:\n  web: {image: x, "+c.key+": "+c.value+"}"+strings.Split(rest, "networks:")[0])
+	if _, _, err := deployedObjects(t, false, file); err == nil || !strings.Contains(err.Error(), "services.web."+c.key+": ") {
+		t.Errorf("%s: got %v, want a refusal", c.key, err)
+	}
 }
 
 func deployedText(t *testing.T, dir, text string) (createdObjects, string) {

@@ -22,6 +22,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/input"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
 // composeSource contains the Compose files of one command.
@@ -79,6 +80,10 @@ func (s *composeSource) read(stdin io.Reader) error {
 func (s *composeSource) load(ctx context.Context, stdin io.Reader) (*specs.Stack, error) {
 	if err := s.read(stdin); err != nil {
 		return nil, err
+	}
+	if names := s.onlyInDotEnv(); len(names) > 0 { // a password would be empty
+		return nil, fmt.Errorf(`a stack does not read .env: export %s, or use "meshctl compose up"`,
+			terminal.Printable(strings.Join(names, ", ")))
 	}
 	stack, err := s.loadFormat3()
 	if s.fallback != nil {

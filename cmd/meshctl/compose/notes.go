@@ -21,10 +21,6 @@ func (s *composeSource) warn(w io.Writer, ignored []specs.Key) {
 	} else {
 		s.warnOfCommands(w, operatorIn)
 	}
-	if names := s.onlyInDotEnv(); len(names) > 0 {
-		fmt.Fprintf(w, "Warning: unlike Compose, a stack does not read .env; export these variables to use them: %s\n",
-			terminal.Printable(strings.Join(names, ", ")))
-	}
 	var names []string
 	for _, key := range ignored {
 		names = append(names, key.Short)

@@ -95,17 +95,15 @@ func TestVersion3GivesDockersResult(t *testing.T) {
 	}
 }
 
-// As with docker stack, no loader reads variables from a .env file.
-func TestDotEnvIsNotRead(t *testing.T) {
-	for _, more := range []string{"", ", cpus: 0.5"} {
-		file := clitest.File(t, "services: {web: {image: 'x:${TAG:-none}'"+more+"}}")
+// As with docker stack, no loader reads a .env file. Its variables must not be lost in silence.
+func TestVariablesInDotEnvStopADeploy(t *testing.T) {
+	for _, more := range []string{"user: '${TAG:-none}'", "user: $TAG, cpus: 0.5", "environment: [TAG]", "environment: {TAG: }"} {
+		file := clitest.File(t, "services: {web: {image: x, "+more+"}}")
 		if err := os.WriteFile(filepath.Join(filepath.Dir(file), ".env"), []byte("TAG=a\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		t.Chdir(filepath.Dir(file))
-		all, _, err := deployedObjects(t, false, file)
-		if spec := string(all["services"]["shop_web"]); err != nil || !strings.Contains(spec, `"Image":"x:none"`) {
-			t.Errorf("%v: the service is %s", err, spec)
+		if all, _, err := deployedObjects(t, false, file); err == nil || !strings.Contains(err.Error(), "export TAG") {
+			t.Errorf("%s: got %v and %s, want a refusal", more, err, all["services"])
 		}
 	}
 }

@@ -41,6 +41,7 @@ func composeUpCommand(dockerCLI command.Cli, project *deploy.Project) *cobra.Com
 	flags.BoolVar(&o.NoBuild, "no-build", false, "Do not build missing images")
 	flags.BoolVar(&o.NoDeps, "no-deps", false, "Do not deploy the dependencies of the named services")
 	flags.BoolVar(&o.ForceRecreate, "force-recreate", false, "Replace tasks even if nothing has changed")
+	flags.BoolVar(&o.WithRegistryAuth, "with-registry-auth", false, "Store your registry logins in the cluster, also for public images")
 	flags.BoolVar(&o.RemoveOrphans, "remove-orphans", false, "Remove the stack's services that are not in the project")
 	flags.BoolVar(&o.InPlace, "in-place", false, "Mount the project's directory on this node, instead of sending its files")
 	flags.BoolVar(&o.TakeOver, "take-over", false, "Replace the containers that Docker Compose runs here, and keep their data")

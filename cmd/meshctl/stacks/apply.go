@@ -198,6 +198,9 @@ func (s *sender) compareOptions(n Network, existing map[string]string) {
 		if strings.HasPrefix(option, "mesh.") { // mesh.multicast is a switch
 			want = label.StoredBool(want)
 		}
+		if option == "encrypted" && encrypted(n.Options) == encrypted(existing) {
+			continue
+		}
 		if has, found := existing[option]; !found || has != want && has != n.Options[option] {
 			s.warn("network %s exists without the option %q, and a deploy does not change it: use a network with another name",
 				n.Name, option+"="+n.Options[option])

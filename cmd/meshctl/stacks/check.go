@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
@@ -19,7 +20,7 @@ import (
 // Check returns an error if the cluster lacks a network, or would accept a part of the stack and ignore it.
 func (s Specs) Check(ctx context.Context, api client.APIClient) error {
 	for _, key := range sorted(s.Networks) {
-		if err := cmp.Or(s.checkExternal(ctx, api, key), s.checkPolicy(ctx, api, key), s.checkHostPorts(ctx, api, key)); err != nil {
+		if err := cmp.Or(s.checkExternal(ctx, api, key), s.checkExisting(ctx, api, key), s.checkHostPorts(ctx, api, key)); err != nil {
 			return err
 		}
 	}
@@ -42,22 +43,42 @@ func (s Specs) checkExternal(ctx context.Context, api client.APIClient, key stri
 	}
 }
 
-// checkPolicy refuses another default policy for a network that exists.
-func (s Specs) checkPolicy(ctx context.Context, api client.APIClient, key string) error {
+// checkExisting refuses another default policy for a network that exists, and a restriction that it lacks.
+func (s Specs) checkExisting(ctx context.Context, api client.APIClient, key string) error {
 	n := s.Networks[key]
-	want, found := n.Labels[label.Policy]
-	if !found {
+	want, hasPolicy := n.Labels[label.Policy]
+	restricting := slices.DeleteFunc(sorted(n.Options), func(o string) bool { return label.UnmetRestriction(o, n.Options[o]) == "" })
+	if !hasPolicy && !n.Internal && !encrypted(n.Options) && len(restricting) == 0 {
 		return nil
 	}
-	existing, err := api.NetworkInspect(ctx, n.Name, client.NetworkInspectOptions{Scope: "swarm"})
-	switch has := cmp.Or(existing.Network.Labels[label.Policy], "allow"); {
+	found, err := api.NetworkInspect(ctx, n.Name, client.NetworkInspectOptions{Scope: "swarm"})
+	const unchanged = "and a deploy does not change networks; give it another name in the file, or take the stack down first"
+	switch existing, has := found.Network, cmp.Or(found.Network.Labels[label.Policy], "allow"); {
 	case errdefs.IsNotFound(err):
 		return nil
-	case err == nil && has != want:
+	case err != nil:
+		return err
+	case hasPolicy && has != want:
 		return fmt.Errorf("networks.%s.labels: the network has the default policy %q, and a deploy does not change networks; "+
 			"first run: meshctl policy default --network %s %s", key, has, n.Name, want)
+	case n.Internal && !existing.Internal:
+		return fmt.Errorf("networks.%s.internal: network %s is not internal, %s", key, n.Name, unchanged)
+	case encrypted(n.Options) && !encrypted(existing.Options):
+		return fmt.Errorf("networks.%s.driver_opts: network %s is not encrypted, %s", key, n.Name, unchanged)
 	}
-	return err
+	for _, option := range restricting {
+		if found.Network.Options[option] != n.Options[option] {
+			return fmt.Errorf("networks.%s.driver_opts: network %s exists without the option %s, %s", key, n.Name, option, unchanged)
+		}
+	}
+	return nil
+}
+
+// encrypted reports whether the driver options of a network ask for encryption.
+func encrypted(options map[string]string) bool {
+	value, found := options["encrypted"]
+	on, err := strconv.ParseBool(value)
+	return found && (on || err != nil)
 }
 
 // checkHostPorts refuses a restricted port in mode host on a network of the engine. The engine would publish it on all addresses.

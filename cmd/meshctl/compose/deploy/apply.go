@@ -50,7 +50,8 @@ func (d *projectDeploy) apply(ctx context.Context, stack translate.Result) error
 
 // send applies the specs to a draft.
 func (d *projectDeploy) send(ctx context.Context, stack stacks.Specs, dryRun bool) (stacks.Result, error) {
-	o := stacks.Options{Prune: d.RemoveOrphans, Unsent: d.unsent(), Resolve: stacks.ResolveChanged, Login: d.login, DryRun: dryRun}
+	o := stacks.Options{Prune: d.RemoveOrphans, Unsent: d.unsent(), Resolve: stacks.ResolveChanged, DryRun: dryRun}
+	o.Login = func(image string) (string, error) { return d.storedLogin(ctx, image) }
 	for name, n := range d.here.Networks {
 		if dryRun && !n.Shared {
 			o.Replaced = append(o.Replaced, name)

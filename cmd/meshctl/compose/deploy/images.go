@@ -10,9 +10,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/containerd/errdefs"
-	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/compose/convert"
-	"github.com/moby/moby/api/pkg/authconfig"
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/meshd/meshd/cmd/meshctl/images"
@@ -175,13 +173,4 @@ func (d *projectDeploy) revealsVolumes(ctx context.Context) bool {
 		}
 		return unkept(c) != ""
 	})
-}
-
-// login returns the registry login for an image. It is "" without credentials, so that a service keeps the login that it has.
-func (d *projectDeploy) login(image string) (string, error) {
-	header, err := command.RetrieveAuthTokenFromImage(d.cli.ConfigFile(), image)
-	if a, _ := authconfig.Decode(header); cmp.Or(a.Username, a.Password, a.Auth, a.IdentityToken, a.RegistryToken) == "" {
-		return "", err
-	}
-	return header, err
 }

@@ -59,7 +59,8 @@ func (o *Project) Run(ctx context.Context, dockerCLI command.Cli, run RunOptions
 	if old := r.deployed[run.Service].TaskTemplate; old.Placement != nil {
 		req.Template.Placement.Platforms = old.Placement.Platforms
 	}
-	if req.RegistryAuth, err = r.login(req.Template.ContainerSpec.Image); err != nil {
+	req.RegistryAuth, err = r.storedLogin(ctx, req.Template.ContainerSpec.Image)
+	if err != nil {
 		return err
 	}
 	copies, err := r.copyFiles(ctx, cli.Client(), req.Template.ContainerSpec)

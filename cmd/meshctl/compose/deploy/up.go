@@ -46,6 +46,8 @@ type UpOptions struct {
 	Build, NoBuild, NoDeps, ForceRecreate, RemoveOrphans, DryRun, Quiet bool
 	// InPlace runs the project in its directory. TakeOver also stops the containers that Docker Compose runs there.
 	InPlace, TakeOver bool
+	// WithRegistryAuth stores the user's logins in the cluster also for public images.
+	WithRegistryAuth bool
 	// IgnoreRules lets a take-over go on although firewall rules will change their effect.
 	IgnoreRules bool
 	// beside keeps the data of the files that other replicas have, because new data would replace these.
@@ -57,6 +59,8 @@ type projectDeploy struct {
 	facts
 	cli   command.Cli
 	files *compose.Options
+	// logins has the results of storedLogin, by image.
+	logins map[string]string
 }
 
 // Up builds the missing images of the project, deploys it as a stack, and waits for the result.

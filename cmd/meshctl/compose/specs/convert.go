@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/docker/cli/cli/compose/convert"
@@ -60,7 +61,47 @@ func (s *Stack) Convert(name string, read func(path string) ([]byte, error)) (st
 			err = cmp.Or(err, c.addNetwork(network))
 		}
 	}
-	return c.out, err
+	return c.out, cmp.Or(err, c.refuseRestrictions())
+}
+
+// restrictions has the keys that confine a container and that Swarm cannot apply, with what to do instead.
+var restrictions = map[string]string{
+	"cgroup_parent": "use deploy.resources.limits",
+	"cpu_quota":     "use cpus",
+	"runtime":       "make it the default runtime of some nodes, and use a constraint",
+	"storage_opt":   "set the option in the engines of the nodes",
+	"umask":         "set it in the entrypoint",
+}
+
+// refuseRestrictions returns an error if an ignored key would have confined a container.
+func (c *conversion) refuseRestrictions() error {
+	for _, key := range slices.SortedFunc(slices.Values(c.Ignored), func(a, b Key) int { return cmp.Compare(a.Path, b.Path) }) {
+		service := strings.TrimSuffix(strings.TrimPrefix(key.Path, "services."), "."+key.Short)
+		sandboxed := !slices.Contains([]string{"runc", "nvidia"}, c.project.Services[service].Runtime)
+		if advice, found := restrictions[key.Short]; found && (key.Short != "runtime" || sandboxed) {
+			return fmt.Errorf("%s: a stack cannot apply this restriction: %s", key.Path, advice)
+		}
+	}
+	return nil
+}
+
+// applyNetworkMode takes the networks from a service with the mode none. It refuses the network of another container, which is often a VPN.
+func (c *conversion) applyNetworkMode(s *Service) error {
+	const none = "mode-none"
+	switch {
+	case strings.Contains(s.NetworkMode, ":"):
+		return fmt.Errorf(".network_mode: tasks cannot share the network of %q: run both programs in one container", s.NetworkMode)
+	case s.NetworkMode != network.NetworkNone:
+		return nil
+	case len(s.Networks) > 0:
+		return errors.New(".network_mode: a service with the mode none cannot have networks")
+	}
+	if c.Config.Networks == nil {
+		c.Config.Networks = map[string]dockertypes.NetworkConfig{}
+	}
+	c.Config.Networks[none] = dockertypes.NetworkConfig{Name: network.NetworkNone, External: dockertypes.External{External: true}}
+	s.NetworkMode, s.Networks = "", map[string]*dockertypes.ServiceNetworkConfig{none: nil}
+	return nil
 }
 
 // nameOf returns the name in the cluster of an object of the file.
@@ -76,6 +117,9 @@ func (c *conversion) addService(key string) error {
 	s := c.Services[key]
 	if s.Built {
 		s.Image = cmp.Or(s.Image, DefaultImage(c.out.Name, key))
+	}
+	if err := c.applyNetworkMode(s); err != nil {
+		return err
 	}
 	if len(s.Networks) == 0 {
 		s.Networks = map[string]*dockertypes.ServiceNetworkConfig{"default": nil}

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -92,8 +91,6 @@ func (s *service) link(key, link string) {
 	}
 }
 
-const bridgeOption = "com.docker.network.bridge."
-
 // networks turns bridges into networks of the cluster.
 func (p *project) networks() {
 	for _, key := range sorted(p.Networks) {
@@ -111,7 +108,7 @@ func (p *project) networks() {
 		}
 		n.Driver, n.Attachable = "", true
 		for _, option := range sorted(n.DriverOpts) {
-			if name, found := strings.CutPrefix(option, bridgeOption); found {
+			if name, found := strings.CutPrefix(option, label.BridgeOption); found {
 				p.bridgeOption("networks."+key+".driver_opts", name, n.DriverOpts[option])
 				delete(n.DriverOpts, option)
 			}
@@ -129,15 +126,10 @@ func (p *project) networks() {
 func withoutDots(name string) string { return strings.ReplaceAll(name, ".", "--") }
 
 func (p *project) bridgeOption(path, name, value string) {
-	switch on, _ := strconv.ParseBool(value); {
-	case name == "enable_icc" && !on:
-		p.refuse(path, "%s is not supported: give the network the label %s=deny", name, label.Policy)
-	case name == "enable_ip_masquerade" && !on, name == "inhibit_ipv4" && on, strings.HasPrefix(name, "gateway_mode") && value == "isolated":
-		p.refuse(path, "%s is not supported: to keep tasks from the outside, write internal: true", name)
-	case name == "host_binding_ipv4" && value != "0.0.0.0":
-		p.refuse(path, "%s is not supported: write the address in front of each port", name)
-	default:
-		p.note(path, "%s has no effect, because the network is no bridge", bridgeOption+name)
+	if advice := label.UnmetRestriction(name, value); advice != "" {
+		p.refuse(path, "%s is not supported: %s", name, advice)
+	} else {
+		p.note(path, "%s has no effect, because the network is no bridge", label.BridgeOption+name)
 	}
 }
 

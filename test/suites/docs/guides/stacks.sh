@@ -11,7 +11,8 @@ check "web runs the new image" runs shop_web 2 Image :1.1
 check "Redis keeps its task" runs shop_cache 1 ID "$cache"
 follow variables
 check "the exported variable counts" grep web:2.0 "$repo/build/manual/output/stacks.md#variables"
-check ".env alone does not count" grep web:1.0 <(meshctl stack config -c stack.yaml)
+check ".env alone stops the command" grep "export VERSION" <(meshctl stack config -c stack.yaml 2>&1)
+rm .env
 node=$(running shop_cache Node)
 follow rename-a-service-a-volume-or-a-stack
 check "the renamed service runs with the volume" runs shop_redis 1 Node "$node"
