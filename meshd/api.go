@@ -88,7 +88,7 @@ func (a *apiServer) registerCalls(calls *http.ServeMux) {
 	network, tasks, member, watch := a.cfg.network, a.cfg.tasks, a.cfg.member, a.cfg.watch
 	calls.HandleFunc("GET "+recent.Path, a.cfg.web.process.ServeRecent)
 
-	survey.Register(calls, network.connections, network.Policy.Flush)
+	survey.Register(calls, network.connections, network.flushRecord)
 	devices.Register(calls, network.gateway.Handshakes)
 
 	logs.Register(calls, tasks.runner)

@@ -182,6 +182,7 @@ func (c Config) floatingFile() string { return filepath.Join(c.RunDir, "floating
 func (c Config) movesFile() string    { return filepath.Join(c.RunDir, "moves.json") }
 func (c Config) witnessFile() string  { return filepath.Join(c.RunDir, "witness") }
 func (c Config) fenceDir() string     { return filepath.Join(c.RunDir, "fence") }
+func (c Config) readersDir() string   { return filepath.Join(c.RunDir, "readers") }
 func (c Config) viewersDir() string   { return filepath.Join(c.RunDir, "viewers") }
 func (c Config) tasksDir() string     { return filepath.Join(c.RunDir, "tasks") }
 func (c Config) pluginSocket() string { return filepath.Join(c.PluginDir, "meshd.sock") }

@@ -66,6 +66,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	failure := member.Resume() // if it fails, Run tries again
 	tasks.viewers.Resume(ctx)  // the API sockets of running tasks
+	tasks.readers.Resume(ctx)
 	g.Go(func() error { return member.Run(ctx, failure) })
 	network.warnOfMissingAddresses()
 	cfg.Logger.Info("meshd started", "version", cfg.Version, "socket", cfg.Socket)

@@ -67,13 +67,24 @@ func (p *dataPlane) open(_ context.Context, cfg dataPlaneConfig) (err error) {
 	p.canHold = p.Balancer.OnHold(p.holder.Hold)
 	p.firewall = firewall.New(firewall.Config{File: cfg.nodesFile(), Open: p.Overlay.SetNodePorts, Logger: cfg.Logger})
 	p.gateway = &vpn.Gateway{Overlay: p.Overlay, Open: p.firewall.SetVPN, Logger: cfg.Logger}
+	var gates func() ([]overlay.Gate, error)
+	if !cfg.BypassFirewall {
+		gates = overlay.Gates
+	}
 	p.state = dataplane.New(dataplane.Config{
 		Overlay: p.Overlay, Policy: p.Policy, Balancer: p.reconciler, Hold: p.holder.Set, Gateway: p.gateway,
 		Resolver: p.resolver, Lookups: p.resolver.Lookups, Web: cfg.web.routes,
 		Resetter:  &reset.Resetter{Namespace: p.Overlay.Namespace, Flows: p.Balancer.FlowsFunc, Logger: cfg.Logger},
 		PublishOn: cfg.PublishOn, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger,
+		Gates: gates, Admits: p.Path.Admit, RecordMetadata: p.connections.Metadata,
 	})
 	return nil
+}
+
+// flushRecord adds the refusals that are still in the kernel to the record of connections.
+func (p *dataPlane) flushRecord() {
+	p.Policy.Flush()
+	p.state.FlushMetadata()
 }
 
 func (p *dataPlane) openKernel(cfg Config) error {

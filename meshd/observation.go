@@ -110,6 +110,7 @@ func (o *observation) monitor(ctx context.Context, n *node.Node) {
 		Certificate: n.Keeper, Manager: n.Manager != nil, Machine: n.Conditions, Peers: n.Liveness.Peers(),
 		Intruders: n.Agent.Intruders, ReplacedDirectories: n.Agent.ReplacedDirectories,
 		Maps: o.observer.Maps, Tables: o.observer.Tables, Links: o.links, Responses: o.responses.Attempts,
+		UnconfirmedPorts: network.state.UnconfirmedPorts, RefusedWrites: tasks.refusedWrites.Recent,
 		Checkup: func() []report.Finding { return selftest.Checkup(o.examiner, n) },
 		Stamp:   func() string { return selftest.Stamp(o.examiner) },
 	}, n.Agent, n.Client, o.cfg.Logger)

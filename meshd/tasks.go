@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 
+	"github.com/meshd/meshd/meshd/api/readonly"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/meshd/node"
@@ -39,8 +41,9 @@ type taskRuntime struct {
 	archives    archive.Streams
 	pauser      *pause.Pauser
 	usage       *recorder.Recorder
-	// viewers are the sockets through which tasks read the API.
-	viewers *sockets.Viewers
+	// viewers and readers are the sockets through which tasks read the API: those with label.API, and those with a read-only mount.
+	viewers, readers *sockets.Viewers
+	refusedWrites    readonly.Refusals
 }
 
 func (t *taskRuntime) open(ctx context.Context, cfg taskConfig) (err error) {
@@ -55,11 +58,18 @@ func (t *taskRuntime) open(ctx context.Context, cfg taskConfig) (err error) {
 	}
 	t.usage = recorder.New("/proc", cfg.Logger)
 	t.viewers = &sockets.Viewers{Dir: cfg.viewersDir(), Serve: cfg.server.serveViewers, Logger: cfg.Logger}
+	t.readers = &sockets.Viewers{
+		Dir: cfg.readersDir(), Logger: cfg.Logger,
+		Serve: func(ctx context.Context, l net.Listener, service string) error {
+			return cfg.server.server.ServeReaders(ctx, l, func(request string) { t.refusedWrites.Add(service, request) })
+		},
+	}
 	t.runner, err = runner.New(runner.Config{
 		Socket: cfg.Engine, API: cfg.Socket, Cluster: cfg.cluster, Holder: []string{program, HoldCommand},
 		TaskDir: cfg.taskFilesDir(), MemoryDir: cfg.tasksDir(), ImageDir: cfg.imagesDir(), LogDir: cfg.logsDir(),
 		CanEnforce: cfg.network.Policy.Supported, CanHold: cfg.network.canHold, OnRunning: t.usage.Track,
 		ViewerAPI:       func(stack string) (string, error) { return t.viewers.Open(ctx, stack) },
+		ReaderAPI:       func(service string) (string, error) { return t.readers.Open(ctx, service) },
 		AllowPrivileged: cfg.AllowPrivileged, HelpedRegistries: t.credentials.Registries(), Networks: machine.Networks,
 		PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger,
 	})
@@ -101,6 +111,7 @@ func (t *taskRuntime) close() {
 	}
 	t.runner.Kept.Close()
 	t.viewers.Wait()
+	t.readers.Wait()
 	t.images.Close()
 }
 

@@ -26,7 +26,7 @@ type Config struct {
 	// That includes the chain DOCKER-USER of iptables, unless KeepFirewall is set.
 	Admit bool
 	// KeepFirewall leaves the host's firewall unchanged, except for DOCKER-USER, even if it drops by
-	// default what containers and published ports need.
+	// default what containers need.
 	KeepFirewall bool
 	// KeyFile holds this node's WireGuard keys. If it is empty they live as long as the process.
 	KeyFile string

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/nft/firewall"
+	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -134,8 +135,17 @@ func CanAdmit() bool { return firewall.CanAdmit() }
 // ClosedChains lists the packet filter's chains that drop packets to this machine unless a rule accepts them.
 func ClosedChains() ([]string, error) { return firewall.Closed() }
 
+// Gate is a part of the host's firewall that drops packets to this machine by default.
+type Gate = firewall.Gate
+
+// Gates lists them, with the ports that they admit.
+func Gates() ([]Gate, error) { return firewall.Gates() }
+
+// TakeMetadataRefusals returns and forgets the connections that State.RestrictsMetadata has refused.
+func TakeMetadataRefusals() ([]policy.Connection, error) { return nft.TakeMetadataRefusals() }
+
 // OwnedChains lists those of the ClosedChains that only the program which created them can change. They
-// also drop what containers and published ports need.
+// also drop what containers need.
 func OwnedChains() ([]string, error) {
 	f, err := firewall.Read()
 	return firewall.Names(f.Owned), err

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -41,7 +43,16 @@ type State struct {
 	Isolated []string
 	// Exits are the containers with a fixed address for outgoing traffic.
 	Exits Exits `json:",omitzero"`
+	// ObeysFirewall keeps published ports closed if the host's firewall drops them by default, except for ExemptPorts. It needs Config.Admit.
+	ObeysFirewall bool           `json:",omitempty"`
+	ExemptPorts   []policy.Ports `json:",omitempty"`
+	// RestrictsMetadata keeps containers from policy.MetadataServices, except for MetadataGrants.
+	RestrictsMetadata bool            `json:",omitempty"`
+	MetadataGrants    []MetadataGrant `json:",omitempty"`
 }
+
+// MetadataGrant lets a container reach a metadata service from its address on the mesh network.
+type MetadataGrant = nft.MetadataGrant
 
 // Transport is how packets travel to a peer.
 type Transport string

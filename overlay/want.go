@@ -44,7 +44,7 @@ func commonDevices(s State, host hostInfo) object.Set {
 	return w
 }
 
-// wantMasquerade masquerades what containers send to the world, and redirects their DNS queries.
+// wantMasquerade masquerades what containers send to the world, redirects their DNS queries, and keeps them from metadata services.
 func wantMasquerade(w object.Set, s State) {
 	var out []netip.Prefix
 	for _, n := range s.Networks {
@@ -55,6 +55,11 @@ func wantMasquerade(w object.Set, s State) {
 	if key := rule.Key(out); key != "" {
 		w[object.Masquerade{}] = nft.Masquerade{Subnets: key, Resolver: s.resolver()}
 	}
+	for _, subnet := range out {
+		if v6 := subnet.Addr().Is6(); s.RestrictsMetadata {
+			w[object.Metadata{V6: v6}] = nft.MetadataWith(v6, s.MetadataGrants)
+		}
+	}
 }
 
 // wantOpen accepts packets that the host's firewall drops by default.
@@ -64,7 +69,11 @@ func wantOpen(w object.Set, s State, host hostInfo) {
 		return
 	}
 	if containers {
-		w[object.Open{}] = firewall.Open{Resolver: s.resolver(), Published: host.admit, Answers: host.marksOutput()}
+		open := firewall.Open{Resolver: s.resolver(), Published: host.admit && !s.ObeysFirewall, Answers: host.marksOutput()}
+		if host.admit && s.ObeysFirewall {
+			open.Exempt = firewall.ExemptPorts(s.ExemptPorts)
+		}
+		w[object.Open{}] = open
 	}
 	wantNodePorts(w, host)
 	for place, passes := range host.closed {

@@ -30,10 +30,10 @@ func TestPolicy(t *testing.T) {
 	s.policy(0, "ls shop_web", "shop_web enforce from outside:80 in force implied shop_web enforce from http-proxy in force implied "+
 		"shop_web enforce to shop_cache in force missing in mesh.allow.from of shop_cache Default of network shop_default: deny")
 
-	if _, errs, err := meshctlHere(t, "", strings.Fields("service update --detach --container-label-add mesh.allow.to=none shop_cache")...); err != nil {
-		t.Fatal(err, errs)
+	misplace := strings.Fields("service update --detach --container-label-add mesh.allow.to=none shop_cache")
+	if _, _, err := meshctlHere(t, "", misplace...); err == nil || !strings.Contains(err.Error(), "deploy.labels") {
+		t.Errorf("a rule on the containers: got %v, want a refusal that names its place", err)
 	}
-	s.policy(0, "wait shop_cache", "move them to deploy.labels")
 
 	s.Control.LoseAcknowledgement("shop_cache")
 	s.policy(0, "ls", "shop_cache enforce to none 1/2 nodes")

@@ -74,6 +74,9 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 	labels["log-limit"] = label.LogLimit
 	cmd.Flags().String("log-limit", "",
 		`Size of a new task's log if neither its service nor its engine limits it, or "off" (default `+label.DefaultLogLimit+")")
+	labels["metadata"], labels["old-ports"] = label.Metadata, label.OldPorts
+	cmd.Flags().String("metadata", "", `Whether tasks reach the cloud's metadata service only with a rule ("restricted"), or always ("open")`)
+	cmd.Flags().String("old-ports", "", `Whether ports from before release 0.8 still pass the nodes' firewalls: "keep" or "close"`)
 	roots := cmd.Flags().String("acme-roots", "", "File of PEM certificates that the directory's own one is checked with (default those of the system)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		added := map[string]string{}

@@ -19,6 +19,10 @@ var endsManager = map[string]bool{"/swarm/leave": true, "/swarm/init": true, "/m
 // authenticate serves a request as the user whose credential it has, or else as the user of its listener.
 func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) {
 	proof, found := users.TakeProof(r)
+	if refused, ok := r.Context().Value(readerKey{}).(func(string)); ok {
+		s.serveReader(w, r, refused)
+		return
+	}
 	if stack, ok := r.Context().Value(viewerKey{}).(string); ok && !found {
 		s.serveViewer(w, r, stack)
 		return

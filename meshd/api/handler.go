@@ -141,6 +141,9 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) error {
 	if !versioned && nodes.ForNode(rest) {
 		return s.route(w, nodes.WithoutVersion(r))
 	}
+	if r.Context().Value(readerKey{}) != nil { // names must not lead to the containers of other nodes
+		return s.route(w, r)
+	}
 	if r, err = s.tasks.Resolve(r); err != nil {
 		return err
 	}

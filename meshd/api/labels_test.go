@@ -22,13 +22,24 @@ func TestLabelsWithoutEffect(t *testing.T) {
 			}
 		}
 	}
-	created("/services/create", `{"Name":"db","Labels":{"mesh.publsh":"lo","mesh.lb":"rr"},"TaskTemplate":{"ContainerSpec":{"Image":"postgres",
-		"Labels":{"mesh.lb":"rr","mesh.ingress":"local"},
-		"Mounts":[{"Type":"volume","Source":"data","Target":"/data","VolumeOptions":{"Labels":{"mesh.volume":"pinned"}}}]}}}`,
-		"you probably mean mesh.publish", "no effect on a container", "no effect on a volume")
-	created("/networks/create", `{"Name":"back","Driver":"overlay","Options":{"x":"y"},"Labels":{"mesh.encrypt":"all"}}`, "--opt encrypted")
+	service := func(own, ofContainer, ofVolume string) string {
+		return `{"Name":"db","Labels":{` + own + `},"TaskTemplate":{"ContainerSpec":{"Image":"postgres","Labels":{` + ofContainer + `},
+		"Mounts":[{"Type":"volume","Source":"data","Target":"/data","VolumeOptions":{"Labels":{` + ofVolume + `}}}]}}}`
+	}
+	for _, c := range [][3]string{
+		{"/services/create", service(`"mesh.publsh":"lo"`, "", ""), "you probably mean mesh.publish"},
+		{"/services/create", service(`"mesh.allow.incoming":"none"`, "", ""), "unknown label"},
+		{"/services/create", service("", `"mesh.ingress":"local"`, ""), "no effect on a container"},
+		{"/services/create", service("", "", `"mesh.volume":"pinned"`), "no effect on a volume"},
+		{"/networks/create", `{"Name":"back","Driver":"overlay","Labels":{"mesh.encrypt":"all"}}`, "--opt encrypted"},
+		{"/networks/create", `{"Name":"back","Driver":"overlay","Options":{"encrypt":""}}`, "is encrypted"},
+		{"/containers/create", `{"Image":"postgres","Labels":{"mesh.publish":"lo"}}`, "outside of a service"},
+	} {
+		r.Do("POST", c[0], c[1]).Want(400, c[2])
+	}
+	created("/services/create", service(`"mesh.lb":"rr","mesh.zzzzzzzz":"1"`, `"mesh.lb":"rr"`, ""), "mesh.zzzzzzzz")
 	created("/networks/create", `{"Name":"lan","Driver":"bridge","Scope":"swarm","Labels":{"mesh.lb":"rr"}}`, "no effect on a network")
-	created("/containers/create", `{"Image":"postgres","Labels":{"mesh.publish":"lo"}}`, "outside of a service")
+	created("/containers/create", `{"Image":"postgres","Labels":{"mesh.lb":"rr"}}`, "outside of a service")
 	created("/secrets/create", `{"Name":"key","Data":"eA==","Labels":{"mesh.zone":"a"}}`)
 	created("/configs/create", `{"Name":"ini","Data":"eA==","Labels":{"mesh.lb":"rr"}}`)
 	r.Change(func(tx *store.Tx) error {
@@ -63,14 +74,11 @@ func TestLabelsWithoutEffect(t *testing.T) {
 	want := []string{
 		`warning cluster: unknown label "mesh.max-task" on the cluster has no effect`,
 		`warning config ini: label "mesh.lb" has no effect on a config`,
-		`warning network back: label "mesh.encrypt" has no effect on a network`,
 		`warning network lan: label "mesh.lb" has no effect on a network`,
 		`warning node node1: label "mesh.weight" has no effect on a Docker Engine`,
 		`warning node node1: unknown label "mesh.wieght" on a node has no effect`,
 		`note secret key: unknown label "mesh.zone" on a secret has no effect`,
-		`warning service db: label "mesh.ingress" has no effect on a container`,
-		`warning service db: label "mesh.volume" has no effect on a volume`,
-		`warning service db: unknown label "mesh.publsh" on a service has no effect`,
+		`note service db: unknown label "mesh.zzzzzzzz" on a service has no effect`,
 	}
 	slices.Sort(got)
 	slices.Sort(want)

@@ -67,7 +67,13 @@ type Config struct {
 	PublishOn string
 	// BesideSwarm lets tasks publish ports that the engine has for a Docker swarm.
 	BesideSwarm bool
-	Logger      *slog.Logger
+	// Gates reads the host's firewall. It is nil if published ports bypass that.
+	Gates func() ([]overlay.Gate, error)
+	// Admits says that the kernel asks the firewall about published ports. Otherwise the plan obeys the gates.
+	Admits bool
+	// RecordMetadata gets the connections to metadata services that the node has refused. It is optional.
+	RecordMetadata func(from policy.Peer, to netip.AddrPort)
+	Logger         *slog.Logger
 }
 
 // Dataplane applies the newest view to the parts. It skips older views that it has not applied yet.
@@ -101,9 +107,13 @@ type Dataplane struct {
 	// behind holds, by network ID, the time since when the kernel has held an older revision than the view.
 	behind map[string]time.Time
 	// failure is the error of the last attempt to apply a view, or nil.
-	failure  error
-	floating floatingState
-	aliases  map[string]netip.Addr // see plan.Output
+	failure   error
+	floating  floatingState
+	aliases   map[string]netip.Addr // see plan.Output
+	gates     []overlay.Gate        // see plan.Input
+	trialPort uint16                // likewise
+	// guarded are the containers that the kernel keeps from metadata services.
+	guarded []protocol.Assignment
 }
 
 // New returns a Dataplane. It changes nothing before Run.
@@ -254,6 +264,9 @@ func (d *Dataplane) Run(ctx context.Context) error {
 		err := d.apply(ctx)
 		d.mu.Lock()
 		d.failure = err
+		if len(d.gates) > 0 {
+			next = min(next, gatesPeriod)
+		}
 		d.mu.Unlock()
 		if err != nil {
 			d.log.Error("data plane does not hold the newest state yet", "error", err, "retry", retry)
@@ -274,8 +287,10 @@ func (d *Dataplane) apply(ctx context.Context) error {
 	if len(view.Nodes) == 0 && !blank {
 		return d.cfg.Web.resume() // no manager has sent a view yet, so the state of an earlier daemon stays
 	}
+	d.readGates()
 	in := d.input(self, view, d.lastMachine())
 	out := d.compiler.Compile(in)
+	d.guardMetadata(view)
 	var errs []error
 	if d.cfg.Lookups != nil {
 		errs = append(errs, d.cfg.Lookups.SetTasks(out.Lookups))
@@ -352,14 +367,14 @@ func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.
 	floating := d.currentFloating()
 	proxy := cmp.Or(d.cfg.Web, &Web{})
 	d.mu.Lock()
-	aliases := d.aliases
+	aliases, gates, trialPort := d.aliases, d.gates, d.trialPort
 	d.mu.Unlock()
 	return plan.Input{
 		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, WireGuardPort: self.WireGuardPort, KeyEpoch: view.KeyEpoch,
 		Nodes: view.Nodes, Dead: d.Masked(), Doubted: d.doubts(view), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
 		Enforcing: d.cfg.Policy.Active(), Floating: floating.interfaces, Holders: floating.holders, HTTP: proxy.HTTP, HTTPS: proxy.HTTPS,
-		VPN: unexpired(view.VPN), Aliases: aliases, Settings: view.Settings,
+		VPN: unexpired(view.VPN), Aliases: aliases, Settings: view.Settings, Gates: gates, TrialPort: trialPort,
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // UserChains returns the chains DOCKER-USER that may deny packets.
 func (d *Dataplane) UserChains(path Datapath) (chains report.UserChains, err error) {
 	view := d.View()
-	common := userchain.Chain{Forwarded: path.Driver == overlay.DriverBridge, Restricted: view.Settings.Restricted}
+	common := userchain.Chain{Forwarded: path.Driver == overlay.DriverBridge, Restricted: view.Settings.ClosedRanges()}
 	for _, n := range view.Networks {
 		if n.Ingress {
 			for _, s := range n.Subnets {

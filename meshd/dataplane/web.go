@@ -100,6 +100,7 @@ func (w *Web) set(out plan.Output) error {
 	if err == nil {
 		s := web.State{HTTP: w.HTTP, HTTPS: w.HTTPS, Services: out.Web, ACME: out.ACME, Proxies: out.Proxies, AccessLog: w.AccessLog}
 		s.Published, s.Callees, s.Callers = w.published(out.IPVS), out.Callees, out.Callers
+		s.ClosedByDefault = out.ClosedByDefault
 		if len(out.Gateway.Web) > 0 {
 			s.Devices = out.Gateway.Range.Devices()
 		}

@@ -75,7 +75,7 @@ func TestNothingToServe(t *testing.T) {
 // Tasks are stopped when all nodes have acknowledged that they drain.
 func TestNetworksWithCalleesWaitForTheProxy(t *testing.T) {
 	w := &Web{Proxy: &fakeProxy{fail: errors.New("busy")}, idle: true}
-	services := []ipvs.Service{{Key: ipvs.Key{VNI: 4097}, ByPacket: true}, {Key: ipvs.Key{VNI: 4098}}}
+	services := []ipvs.Service{{VNI: 4097, ByPacket: true}, {VNI: 4098}}
 	err := w.set(plan.Output{IPVS: ipvs.State{Services: services}, Callees: []web.Callee{{ID: "s1"}}})
 	if vnis, confined := failedNetworks(err); !confined || !vnis[4097] || vnis[4098] {
 		t.Errorf("%v must concern network 4097, but not 4098", err)

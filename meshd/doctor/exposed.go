@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/meshd/meshd/internal/internet"
 	"github.com/meshd/meshd/overlay"
 )
 
@@ -22,7 +23,7 @@ const exposureCheck = "VXLAN port"
 
 func exposureOf(addrs []netip.Addr, port uint16, openToAll func(v6 bool, port uint16) (bool, error)) Finding {
 	for _, v6 := range []bool{false, true} {
-		i := slices.IndexFunc(addrs, func(a netip.Addr) bool { return a.Is6() == v6 && isPublic(a) })
+		i := slices.IndexFunc(addrs, func(a netip.Addr) bool { return a.Is6() == v6 && internet.HasAddr(a) })
 		if i < 0 {
 			continue
 		}
@@ -37,10 +38,4 @@ func exposureOf(addrs []netip.Addr, port uint16, openToAll func(v6 bool, port ui
 		}
 	}
 	return passed(exposureCheck, "%d/udp is not open to everybody at a public address of this machine", port)
-}
-
-// isPublic reports whether the internet may have a route to an address. It has none to those of carriers' NAT and Tailscale (RFC 6598), and
-// to those for tests (RFC 2544).
-func isPublic(a netip.Addr) bool {
-	return a.IsGlobalUnicast() && !a.IsPrivate() && !netip.MustParsePrefix("100.64.0.0/10").Contains(a) && !netip.MustParsePrefix("198.18.0.0/15").Contains(a)
 }

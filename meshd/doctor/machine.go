@@ -290,14 +290,15 @@ func firewall(p ports.Ports) []Finding {
 	if len(owned) > 0 {
 		out = append(out, problem(Firewall,
 			`run "meshctl setup": it sets NftablesTableOwner=no, so that other programs may change firewalld's rules`,
-			"these chains drop the DNS queries of containers and connections to published ports, and only their owner can change them: %s", strings.Join(owned, ", ")))
+			"these chains drop the DNS queries of containers, and only their owner can change them: %s", strings.Join(owned, ", ")))
 	}
 	if len(chains) == 0 {
 		return append(out, passed(Firewall, "no chain drops incoming packets by default"))
 	}
 	return append(out, Finding{
 		Check: Firewall, Level: OK, Says: "these chains drop packets by default: " + strings.Join(chains, ", "),
-		Advice: "meshd opens them for containers, published ports and the other nodes; a firewall in front of this machine must " + accept(p),
+		Advice: "meshd opens them for containers and the other nodes, and published ports need your rules; " +
+			"a firewall in front of this machine must " + accept(p),
 	})
 }
 

@@ -212,7 +212,7 @@ func (t *tracer) outside(addr netip.Addr) {
 			"%s is on internal networks only: such packets are dropped (internal)", t.from.name)
 		return
 	}
-	if own, ok := t.resolverClient(); ok && !t.permitted(t.policy.State.IngressVNI, own, addr) {
+	if own, ok := t.resolverClient(); ok && (!t.passesMetadata(own, addr) || !t.permitted(t.policy.State.IngressVNI, own, addr)) {
 		return
 	}
 	if t.throughGateway(addr) {

@@ -24,6 +24,25 @@ func (t *tracer) permitted(vni uint32, from, to netip.Addr) bool {
 	return t.judge(source, destination, t.port)
 }
 
+// passesMetadata adds a step for a connection to a restricted metadata service, and reports whether it passes.
+func (t *tracer) passesMetadata(from, to netip.Addr) bool {
+	if !t.view.Settings.RestrictsMetadata || !policy.IsMetadata(to) {
+		return true
+	}
+	own := policyOf(policy.End{Workload: t.policy.Owner(t.policy.State.IngressVNI, from)}).To
+	switch {
+	case policy.HasPort(policy.MetadataOpenPorts(), cmp.Or(t.protocol, policy.TCP), t.port):
+		t.ok("policy", "%s is the cloud's metadata service, where DNS and time are open", to)
+	case slices.Contains(own.Metadata(), to):
+		t.ok("policy", "%s is the cloud's metadata service, and %s has it", to, label.AllowTo)
+	default:
+		t.broken("policy", fmt.Sprintf("give %s the label %s=%s", cmp.Or(t.from.service, t.from.name), label.AllowTo, own.With(to)),
+			"%s is the cloud's metadata service, which is restricted: the connection is refused", to)
+		return false
+	}
+	return true
+}
+
 // admitted is like permitted for the service behind a published port. The container arrives there as a visitor: with its own
 // address if it calls its own node, and else with that node's.
 func (t *tracer) admitted(ingress protocol.Network, port ipvs.Service, ownNode bool) bool {

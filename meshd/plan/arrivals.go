@@ -31,7 +31,7 @@ func Arrivals(t protocol.Assignment, e protocol.Endpoint) (out []Arrival) {
 	}
 	routes, _ := route.Parse(t.Service.Labels) // invalid ones are not served
 	for _, r := range routes {
-		if port := cmp.Or(r.Port, defaultPort(ingressPorts(ports), e.Exposed)); port != 0 && r.Forwards() {
+		if port := cmp.Or(r.Port, DefaultPort(ingressPorts(ports), e.Exposed)); port != 0 && r.Forwards() {
 			out = append(out, Arrival{ipvs.Target{Addr: addr, Port: port, Protocol: ipvs.TCP}, true})
 		}
 	}
@@ -41,9 +41,6 @@ func Arrivals(t protocol.Assignment, e protocol.Endpoint) (out []Arrival) {
 // visitorPorts returns policy.State.VisitorPorts and VisitorPortsAt: ping, the ports of HTTP, and those that services publish on every
 // node. It assumes that the other nodes have the flags of this one. The names of their interfaces are unknown, and select nothing.
 func visitorPorts(in Input, ingress protocol.Network, nodes []netip.Addr) (all []policy.Ports, at map[netip.Addr][]policy.Ports) {
-	one := func(kind policy.Protocol, port uint16) policy.Ports {
-		return policy.Ports{Protocol: kind, First: port, Last: port}
-	}
 	all, at = []policy.Ports{{Protocol: policy.ICMP}}, map[netip.Addr][]policy.Ports{}
 	for kind, addresses := range map[policy.Protocol][]string{
 		policy.TCP: slices.Concat([]string{":80", ":443"}, in.HTTP, in.HTTPS), policy.UDP: append([]string{":443"}, in.HTTPS...),
@@ -51,14 +48,14 @@ func visitorPorts(in Input, ingress protocol.Network, nodes []netip.Addr) (all [
 		for _, address := range addresses {
 			_, text, _ := net.SplitHostPort(address)
 			if port, _ := strconv.ParseUint(text, 10, 16); port != 0 {
-				all = append(all, one(kind, uint16(port)))
+				all = append(all, policy.Port(kind, uint16(port)))
 			}
 		}
 	}
 	known := local{PublishOn: in.PublishOn, Interfaces: slices.Concat(in.Interfaces, in.Floating, []Interface{{Addrs: nodes}})}
 	for _, s := range ingress.Services {
 		for _, p := range s.Ports {
-			port := one(policy.Protocol(protocolOf(p)), uint16(p.PublishedPort))
+			port := policy.Port(policy.Protocol(protocolOf(p)), uint16(p.PublishedPort))
 			addrs, everywhere := publishAddrs(known, s.Labels, p.PublishedPort)
 			if everywhere {
 				all = append(all, port)
@@ -69,22 +66,7 @@ func visitorPorts(in Input, ingress protocol.Network, nodes []netip.Addr) (all [
 		}
 	}
 	for a, ports := range at {
-		at[a] = joinPorts(ports)
+		at[a] = policy.JoinPorts(ports)
 	}
-	return joinPorts(all), at
-}
-
-// joinPorts makes sorted ranges of single ports.
-func joinPorts(ports []policy.Ports) (out []policy.Ports) {
-	slices.SortFunc(ports, func(a, b policy.Ports) int {
-		return cmp.Or(cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.First, b.First))
-	})
-	for _, p := range ports {
-		if i := len(out) - 1; i >= 0 && out[i].Protocol == p.Protocol && p.First-out[i].Last <= 1 {
-			out[i].Last = p.Last
-		} else {
-			out = append(out, p)
-		}
-	}
-	return out
+	return policy.JoinPorts(all), at
 }

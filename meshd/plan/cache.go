@@ -73,6 +73,9 @@ func (c *Compiler) Compile(in Input) Output {
 	devices := devicesOf(in, nodes, parts)
 	devices.addTo(&out)
 	out.Policy = c.assemblePolicy(in, devices)
+	if in.Settings.RestrictsMetadata {
+		out.Overlay.RestrictsMetadata, out.Overlay.MetadataGrants = true, metadataGrants(out.Policy)
+	}
 	out.Callees, out.Callers = c.assembleCalls(in)
 	return out
 }

@@ -54,6 +54,10 @@ type Input struct {
 	// PublishOn lists the addresses that published ports listen on if their service does not choose any; see
 	// CheckAddresses. If it is empty, they listen on all addresses.
 	PublishOn string
+	// Gates are those of the host's firewall if its kernel cannot ask that about published ports. Ports that they block are left out.
+	Gates []overlay.Gate
+	// TrialPort is the TCP port of a self-test that runs now, or zero. It passes the firewall, since it only sends a random word.
+	TrialPort uint16
 	// HTTP and HTTPS are the listen addresses of the HTTP proxy.
 	HTTP, HTTPS []string
 	// Upstreams are the node's own resolvers.
@@ -84,6 +88,8 @@ type Output struct {
 	// ACME is the authority for their certificates, and Proxies are the networks of proxies in front of the nodes.
 	ACME    web.ACME
 	Proxies []netip.Prefix
+	// ClosedByDefault is that of web.State.
+	ClosedByDefault bool
 	// SecretsChanged changes when a secret gets other data.
 	SecretsChanged string
 	// Lookups are the tasks whose lookups of outside names the node remembers.
@@ -103,6 +109,11 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 		DNS:     assembleDNS(in, nodes, parts),
 		IPVS:    assembleIPVS(in, nodes, parts),
 	}
+	if in.Settings.ClosedByDefault {
+		out.Overlay.ObeysFirewall, out.Overlay.ExemptPorts = true, exemptPorts(in)
+		out.IPVS.Services = withoutBlocked(out.IPVS.Services, in.Gates, out.Overlay.ExemptPorts)
+	}
+	out.ClosedByDefault = in.Settings.ClosedByDefault
 	out.Lookups = assembleLookups(in, out.DNS)
 	for _, n := range in.Networks {
 		out.Holds = append(out.Holds, parts[n.ID].holds...)

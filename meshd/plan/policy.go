@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -148,4 +149,18 @@ func allNodeAddrs(in Input) []netip.Addr {
 	}
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out)
+}
+
+// metadataGrants returns the metadata services that the rules of this node's containers open.
+func metadataGrants(s policy.State) (out []overlay.MetadataGrant) {
+	for _, w := range s.Workloads {
+		for _, to := range w.Policy.To.Metadata() {
+			for _, a := range w.Addresses {
+				if a.Local && a.VNI == s.IngressVNI {
+					out = append(out, overlay.MetadataGrant{From: a.Addr, To: to})
+				}
+			}
+		}
+	}
+	return out
 }

@@ -72,7 +72,7 @@ func servedByHost(in local, n protocol.Network, nodes map[string]node) []served 
 		s := services[e.ServiceID]
 		w, _ := weightsOf(s.Labels) // managers of another version may have accepted invalid labels
 		t := servedTask{addr: addr, ports: httpPorts(out[i].routed, s.Ports, e.Exposed), task: web.Task{
-			ID: e.TaskID, Name: e.Name, Local: e.NodeID == in.Self, Port: defaultPort(s.Ports, e.Exposed), Weight: w.on(on),
+			ID: e.TaskID, Name: e.Name, Local: e.NodeID == in.Self, Port: DefaultPort(s.Ports, e.Exposed), Weight: w.on(on),
 			Distant: distant(s.Labels, nodes[in.Self], on),
 		}}
 		if t.task.Port != 0 || !slices.Contains(out[i].routed, 0) { // or a route without a port would take the one that is left
@@ -133,17 +133,17 @@ func ipv4(addrs []netip.Addr) netip.Addr {
 func httpPorts(routed []uint16, published []swarm.PortConfig, exposed []uint16) []uint16 {
 	out := slices.Clone(routed)
 	if len(out) > 0 && out[0] == 0 { // a route specifies no port
-		if out = out[1:]; defaultPort(published, exposed) != 0 {
-			out = append(out, defaultPort(published, exposed))
+		if out = out[1:]; DefaultPort(published, exposed) != 0 {
+			out = append(out, DefaultPort(published, exposed))
 		}
 	}
 	slices.Sort(out)
 	return slices.Compact(out)
 }
 
-// defaultPort returns the port for routes that specify none, or zero if there is none. The candidates are the target ports of the
+// DefaultPort returns the port for routes that specify none, or zero if there is none. The candidates are the target ports of the
 // service's published TCP ports or, failing that, the ports that the image exposes. Port 80 is preferred, then the lowest.
-func defaultPort(published []swarm.PortConfig, exposed []uint16) uint16 {
+func DefaultPort(published []swarm.PortConfig, exposed []uint16) uint16 {
 	var ports []uint16
 	for _, p := range published {
 		if protocolOf(p) == ipvs.TCP {

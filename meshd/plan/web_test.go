@@ -178,7 +178,7 @@ func TestDefaultPort(t *testing.T) {
 		{published(), []uint16{22, 80}, 80},
 		{published(), nil, 0},
 	} {
-		if got := defaultPort(c.published, c.exposed); got != c.want {
+		if got := DefaultPort(c.published, c.exposed); got != c.want {
 			t.Errorf("of published %v and exposed %v ports: %d, want %d", c.published, c.exposed, got, c.want)
 		}
 	}

@@ -153,7 +153,9 @@ func troubles() []trouble {
 		{time.Minute, "so one of them waits", runs(db, with(aService("other", "db", stack), func(s *store.Service) { s.SentIn, s.Succeeds = "d", []string{"db"} }))},
 		{time.Second, "service db: unknown label|mean mesh.backup", runs(aService("db", "db", "mesh.bakup=@daily"))},
 		{time.Second, "", runs(aService("db", "db", "mesh.zzzzzzzz=1"))},
-		{time.Second, "db and other share a.test", runs(aService("db", "db", host, weight), runs(aService("other", "other", host, weight, "mesh.http.allow=10.0.0.0/8"))...)},
+		{time.Second, "db and other share a.test", runs(aService("db", "db", host, weight),
+			runs(aService("other", "other", host, weight, "mesh.http.allow=10.0.0.0/8", "mesh.publish.80=lo"))...)},
+		{time.Second, "also published for everybody|-> stop publishing", runs(aService("db", "db", host, "mesh.http.allow=10.0.0.0/8"))},
 		{time.Second, "cannot restrict port 80|-> use only", runs(with(aService("db", "db", label.Publish+"=lo"), func(s *store.Service) {
 			s.Spec.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: "host"}}
 		}))},

@@ -23,6 +23,7 @@ func Register(calls *http.ServeMux, e *Examiner) {
 	calls.Handle("GET "+report.ProofPath, rpc.RawHandler(func(r *http.Request) ([]doctor.Finding, error) { return e.proveNow(r.Context()) }))
 	calls.Handle("GET "+linkwatch.NodePath, e.cfg.Links)
 	calls.HandleFunc("GET "+arrival.InterfacesPath, func(w http.ResponseWriter, _ *http.Request) { rpc.Reply(w, e.cfg.Dataplane.Interfaces()) })
+	calls.Handle("GET "+arrival.FirewallPath, rpc.RawHandler(func(*http.Request) (plan.Firewall, error) { return e.cfg.Dataplane.Firewall() }))
 	calls.HandleFunc("GET "+arrival.TaskPath+"{id}", func(w http.ResponseWriter, r *http.Request) {
 		rpc.Reply(w, e.listeners(r.Context(), r.PathValue("id")))
 	})

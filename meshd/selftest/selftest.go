@@ -115,7 +115,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		if instead, lost := n.LostAddress(ctx); lost {
 			address = []doctor.Finding{doctor.AddressLost(instead)}
 		}
-		r.Findings = slices.Concat(r.Findings, e.ignoredLimits(), doctor.OwnPorts(n.Ports(), encrypts), address)
+		r.Findings = slices.Concat(r.Findings, e.ignoredLimits(), e.closedPorts(), doctor.OwnPorts(n.Ports(), encrypts), address)
 		r.Findings = append(r.Findings, doctor.IPsec(e.cfg.Overlay.IPsecPolicies())...)
 		r.Findings = append(r.Findings, doctor.Encryption(e.sessions(), r.Time)...)
 		r.Findings = append(r.Findings, doctor.Certificate(n.Keeper.NotAfter(), r.Time), doctor.Root(n.Keeper.RootNotAfter(), r.Time))

@@ -9,7 +9,10 @@ import (
 
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/doctor/arrival"
+	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/policy"
 )
 
 // This file finds settings of the machine and of services that do not work together.
@@ -27,6 +30,16 @@ func (e *Examiner) userRules() []doctor.Finding {
 		found = append(found, doctor.TaskRules(chains.DifferingForTasks())...)
 	}
 	return found
+}
+
+// closedPorts checks the host's firewall against the ports that are published on this node.
+func (e *Examiner) closedPorts() []doctor.Finding {
+	var all []policy.Ports
+	e.eachPublisher(func(labels map[string]string, ports []swarm.PortConfig) {
+		all = append(all, plan.OutsidePorts(labels, ports)...)
+	})
+	firewall, _ := e.cfg.Dataplane.Firewall() // the check of the firewall has the error
+	return arrival.Closed(firewall, policy.JoinPorts(all))
 }
 
 // hasCallers reports whether a task of this node can call other machines through the ingress network.

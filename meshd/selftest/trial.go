@@ -90,6 +90,8 @@ func (e *Examiner) trial(life context.Context, n *node.Node, startLimit time.Dur
 	if err != nil {
 		return t, err
 	}
+	e.cfg.Dataplane.SetTrialPort(port)
+	defer e.cfg.Dataplane.SetTrialPort(0)
 	given, err := n.Agent.Attach(ctx, protocol.AttachRequest{})
 	if err != nil {
 		return t, fmt.Errorf("get an address for it: %w", err)
@@ -167,7 +169,7 @@ func (e *Examiner) runTests(
 // unrestricted removes the addresses in restricted ranges, where the node's own refusal would look like a response.
 func (e *Examiner) unrestricted(all []netip.Addr) (rest []netip.Addr, removed bool) {
 	rest = all
-	for _, p := range e.cfg.Dataplane.View().Settings.Restricted {
+	for _, p := range e.cfg.Dataplane.View().Settings.ClosedRanges() {
 		rest = slices.DeleteFunc(rest, p.Contains)
 	}
 	return rest, len(rest) < len(all)

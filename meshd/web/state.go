@@ -29,6 +29,8 @@ type State struct {
 	Moved []netip.Addr `json:",omitempty"`
 	// Devices is the range of devices, if they enter at this node.
 	Devices netip.Prefix `json:",omitzero"`
+	// ClosedByDefault keeps public clients from private names, and public names from plain HTTP, unless a route says otherwise.
+	ClosedByDefault bool `json:",omitempty"`
 	// AccessLog is the path of the access log, or empty for none.
 	AccessLog string
 }

@@ -156,7 +156,7 @@ func signFirstNode(ctx context.Context, external []*swarm.ExternalCA, f InitResu
 
 func newClusterObject(f InitConfig, ca *certs.CA, id string) (*store.Cluster, error) {
 	c := &store.Cluster{RootCert: ca.CertPEM(), RootKey: ca.KeyPEM(), LastVNI: IngressVNI, Level: store.Capability}
-	c.PinsVolumes, c.LimitsLogs = true, true
+	c.PinsVolumes, c.LimitsLogs, c.ClosedByDefault, c.RestrictsMetadata = true, true, true, true
 	c.ID = id
 	c.Spec, c.HeartbeatSet = withDefaults(f.Request.Spec), f.Request.Spec.Dispatcher.HeartbeatPeriod != 0
 	if c.Spec.CAConfig.NodeCertExpiry < minCertLife {

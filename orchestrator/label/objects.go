@@ -74,6 +74,11 @@ var (
 		"A stack's default `mesh.policy` (`meshctl policy default --stack`). It outlasts `stack rm`.")
 	Restricted = cluster.declare("mesh.policy.restricted", "=192.0.2.0/24", Label{Parser: "netpolicy"},
 		"Tasks reach these ranges only if `mesh.allow.to` has a range within them (`meshctl policy restrict`).")
+	Metadata = cluster.declare("mesh.policy.metadata", "="+MetadataOpen,
+		Label{Check: oneOf(MetadataRestricted, MetadataOpen), New: true},
+		"`restricted` (default) keeps tasks from the metadata services of clouds, unless `mesh.allow.to` has the address.")
+	OldPorts = cluster.declare("mesh.policy.old-ports", "="+ClosePorts, Label{Check: oneOf(KeepPorts, ClosePorts), New: true, allNodes: true},
+		"Whether the ports that were published before level 5 still pass the nodes' firewalls: `keep` or `close`.")
 	LogLimit = cluster.declare("mesh.log-limit", "="+DefaultLogLimit,
 		Label{Check: checkLogLimit, spelling: &spelling{on: DefaultLogLimit, off: "off", amount: true}},
 		"Limits the log of each new task that has no other limit. Also takes `off`.")
@@ -85,3 +90,9 @@ var (
 
 // Values of BackupPassword. It is missing if an earlier version has set the target.
 const Saved, Unsaved = "saved", "unsaved"
+
+// Values of Metadata.
+const MetadataRestricted, MetadataOpen = "restricted", "open"
+
+// Values of OldPorts.
+const KeepPorts, ClosePorts = "keep", "close"

@@ -11,6 +11,7 @@
 //  3. Files and blocks of level 1 get their own kinds (level2.go).
 //  4. If no hold and no manager prevents it, the cluster rises to store.Capability. The same transaction switches its defaults (level5.go).
 //  5. Its services get the rules for data of that level (level5.go).
+//  6. Their published ports are recorded, so that they stay open. Then the cluster closes new ones by default (level5.go).
 package migrate
 
 import (
@@ -112,5 +113,6 @@ func next(tx *store.Tx, members []string) error {
 		tx.Update(&c)
 	}
 	guardData(tx)
+	closeByDefault(tx)
 	return nil
 }

@@ -208,6 +208,10 @@ type Assignment struct {
 	Standby bool `json:",omitempty"`
 	// LogLimit is the size of the task's log in bytes if neither its spec nor the engine limits that, or zero.
 	LogLimit int64 `json:",omitempty"`
+	// LimitsSocket says that a read-only mount of the engine's socket gives only the right to read.
+	LimitsSocket bool `json:",omitempty"`
+	// OldPorts is that of store.Task.
+	OldPorts bool `json:",omitempty"`
 	// Reload is set until the managers know its result.
 	Reload Reload `json:",omitzero"`
 	// Claim is the one that the managers have. The node reports its own until the two are equal.
@@ -258,8 +262,8 @@ type Network struct {
 	Attachable bool              `json:",omitempty"`
 	Labels     map[string]string `json:",omitempty"`
 
-	// HTTP, Restricted and Floating carry the Settings, and are set only on the ingress network. HTTP has the labels of the swarm about
-	// services that are reached by host name.
+	// HTTP, Restricted and Floating carry the Settings, and are set only on the ingress network. HTTP has those that are texts, such as
+	// labels of the swarm.
 	HTTP       map[string]string  `json:",omitempty"`
 	Restricted []netip.Prefix     `json:",omitempty"`
 	Floating   []floating.Address `json:",omitempty"`
@@ -300,6 +304,8 @@ type Service struct {
 	// Ports are the ports that the service publishes on every node. They are set only on the
 	// ingress network.
 	Ports []swarm.PortConfig `json:",omitempty"`
+	// OldPorts is that of store.Service. It is set only on the ingress network.
+	OldPorts []policy.Ports `json:",omitempty"`
 	// Exposed are the ports on which tasks listen, published or not. They are set only on user
 	// networks.
 	Exposed []swarm.PortConfig `json:",omitempty"`

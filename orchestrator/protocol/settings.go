@@ -2,13 +2,15 @@ package protocol
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/overlay/floating"
+	"github.com/meshd/meshd/overlay/policy"
 )
 
-// SecretsChanged is the key of Settings.SecretsChanged in Network.HTTP.
-const SecretsChanged = "secrets-changed"
+// Keys of the Settings with these names in Network.HTTP.
+const SecretsChanged, ClosedByDefault = "secrets-changed", "closed-by-default"
 
 // Settings apply to the whole cluster. They travel inside the ingress network, because every node gets that one and acknowledges its
 // revisions.
@@ -20,6 +22,11 @@ type Settings struct {
 	SecretsChanged string
 	// Restricted are the ranges that tasks may reach only if a rule allows it.
 	Restricted []netip.Prefix
+	// ClosedByDefault is that of store.Cluster. OldPorts is the value of label.OldPorts.
+	ClosedByDefault bool
+	OldPorts        string
+	// RestrictsMetadata says that tasks reach the metadata services of clouds only if a rule allows it.
+	RestrictsMetadata bool
 	// Floating are the floating addresses, in order.
 	Floating []floating.Address
 }
@@ -46,7 +53,20 @@ func SettingsOf(networks []Network) Settings {
 				Roots: n.HTTP[label.ACMERoots], Binding: n.HTTP[label.ACMEBinding],
 			},
 			Proxies: n.HTTP[label.HTTPProxies], SecretsChanged: n.HTTP[SecretsChanged], Restricted: n.Restricted, Floating: n.Floating,
+			ClosedByDefault: n.HTTP[ClosedByDefault] != "", OldPorts: n.HTTP[label.OldPorts],
+			RestrictsMetadata: n.HTTP[label.Metadata] == label.MetadataRestricted,
 		}
 	}
 	return Settings{}
+}
+
+// ClosedRanges returns Restricted, and the metadata services if these are restricted.
+func (s Settings) ClosedRanges() []netip.Prefix {
+	all := slices.Clip(s.Restricted)
+	for _, a := range policy.MetadataServices() {
+		if s.RestrictsMetadata {
+			all = append(all, netip.PrefixFrom(a, a.BitLen()))
+		}
+	}
+	return all
 }

@@ -51,6 +51,11 @@ type Cluster struct {
 	PinsVolumes bool `json:",omitempty"` // patches store this name and ignore tags, so it cannot change
 	// LimitsLogs gives label.LogLimit a default. All clusters have it from level 5 on.
 	LimitsLogs bool `json:",omitempty"`
+	// ClosedByDefault turns on the defaults of level 5 for firewalls, host names and Docker's socket. An upgraded cluster gets it once
+	// its OldPorts are recorded.
+	ClosedByDefault bool `json:",omitempty"`
+	// RestrictsMetadata makes "restricted" the default of label.Metadata. Only clusters that were created at level 5 have it.
+	RestrictsMetadata bool `json:",omitempty"`
 	// HeartbeatSet tells a heartbeat period of five seconds in the spec from Docker's default, which meshd does not use.
 	HeartbeatSet bool `json:",omitempty"`
 	// Backups are the regular backups.
@@ -71,6 +76,14 @@ func (c *Cluster) LogLimit() string {
 		return value
 	}
 	return label.DefaultLogLimit
+}
+
+// Metadata returns the value of label.Metadata, its default, or "" if the owner of an upgraded cluster has yet to choose.
+func (c *Cluster) Metadata() string {
+	if value := c.Spec.Labels[label.Metadata]; value != "" || !c.RestrictsMetadata {
+		return value
+	}
+	return label.MetadataRestricted
 }
 
 // API has the settings of the managers' port for users.

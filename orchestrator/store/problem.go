@@ -151,6 +151,8 @@ const (
 	ForeignWriter      ConditionType = "foreign_writer"      // the container Name or the process Count can write to the data of Service
 	SecondServer       ConditionType = "second_server"       // the same for a database server, or without them for another task
 	DirectoryReplaced  ConditionType = "directory_replaced"  // a task of Service writes to a directory that is no longer at the path Error
+	WriteRefused       ConditionType = "write_refused"       // a task of Service has sent the request Error to a read-only socket of the API
+	OldPortsOpen       ConditionType = "old_ports_open"      // the published ports Name pass the node's firewall without a rule
 	CertificateExpires ConditionType = "certificate_expires" // that for the host Name of Service Expires
 	CertificateMissing ConditionType = "certificate_missing" // orders for the host Name of Service fail
 )

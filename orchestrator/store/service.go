@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+	"github.com/meshd/meshd/overlay/policy"
 )
 
 // Service is a service that a user has created.
@@ -45,6 +46,9 @@ type Service struct {
 	Primary Primary `json:",omitzero"`
 	// Data is zero below level 5.
 	Data ServiceData `json:",omitzero"`
+	// OldPorts are those that it had published when the cluster rose to level 5. They pass a firewall that denies by default, until
+	// label.OldPorts closes them. The port zero stands for the ports in host mode whose numbers the scheduler chooses.
+	OldPorts []policy.Ports `json:",omitempty"`
 }
 
 // ServiceData is what the cluster knows about the data of a service beyond its spec (package volumes).

@@ -32,6 +32,8 @@ type Task struct {
 	Beside bool `json:",omitempty"`
 	// WayOut is set if one of these networks provides a gateway for the container.
 	WayOut bool `json:",omitempty"`
+	// OldPorts is set if the published ports of an attachment count like Service.OldPorts.
+	OldPorts bool `json:",omitempty"`
 	// Restarts is the number of times that a task of this slot was replaced after it had ended
 	// by itself, and RestartedAt are the times. They are only recorded if the restart policy
 	// limits the attempts, and are reset when SpecVersion changes.

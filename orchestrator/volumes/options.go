@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
@@ -36,6 +37,22 @@ func IgnoredOptions(v *store.View, s *store.Service, slots int) (out []string) {
 		}
 	}
 	return out
+}
+
+// CheckOptions returns an error if a spec asks for new driver options of a volume that a node has with others. old may be nil.
+func CheckOptions(v *store.View, spec *swarm.ServiceSpec, old *store.Service, slots int) error {
+	next := *cmp.Or(old, &store.Service{})
+	stored := slices.Concat(namedVolumes(&next.Spec), namedVolumes(next.PreviousSpec))
+	next.Spec = *spec
+	for _, m := range namedVolumes(spec) {
+		if slices.ContainsFunc(stored, func(had mount.Mount) bool { return had.Source == m.Source && checksumOf(had) == checksumOf(m) }) {
+			continue
+		}
+		if reason, _ := compareOptions(v, &next, m, slots); reason != "" {
+			return errdefs.ErrInvalidArgument.WithMessage(reason + ": " + OptionsAdvice)
+		}
+	}
+	return nil
 }
 
 // optionWarnings is like IgnoredOptions. If the nodes' reports do not tell, it warns of options that the last update has changed.

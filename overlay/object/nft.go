@@ -14,6 +14,7 @@ import (
 // Objects that are nftables rules, and the type of their values.
 type (
 	Masquerade struct{}                         // nft.Masquerade
+	Metadata   struct{ V6 bool }                // nft.Metadata
 	Untracked  struct{}                         // netip.AddrPort: this node's end of the tunnel
 	Sender     struct{}                         // nft.Sender
 	Accept     struct{ V6 bool }                // firewall.Accepting
@@ -41,6 +42,13 @@ func (Masquerade) put(_ *Kernel, v any) error {
 }
 func (Masquerade) remove(*Kernel, any) error     { return nft.DeleteMasquerade() }
 func (Masquerade) describe() (kind, name string) { return "masquerade", "masquerading rules" }
+
+func (Metadata) rank() rank                   { return rankMetadata }
+func (o Metadata) put(_ *Kernel, v any) error { return nft.PutMetadata(o.V6, v.(nft.Metadata)) }
+func (o Metadata) remove(*Kernel, any) error  { return nft.DeleteMetadata(o.V6) }
+func (Metadata) describe() (kind, name string) {
+	return "rules", "rules that restrict metadata services"
+}
 
 func (Untracked) rank() rank                 { return rankUntracked }
 func (Untracked) put(_ *Kernel, v any) error { return nft.PutTunnel(v.(netip.AddrPort)) }
@@ -184,7 +192,10 @@ func (k *Kernel) readRules(current Set) error {
 	}
 	k.rules = nil
 	read := Set{}
-	if err := errors.Join(k.readMasquerade(read), k.readSender(read), k.readAccept(read), k.readOpenings(read), readNodePorts(read), readTransit(read)); err != nil {
+	err := errors.Join(
+		k.readMasquerade(read), readMetadata(read), k.readSender(read), k.readAccept(read), k.readOpenings(read), readNodePorts(read),
+		readTransit(read))
+	if err != nil {
 		return err
 	}
 	if unknown == nil {
@@ -207,6 +218,19 @@ func (k *Kernel) readMasquerade(current Set) error {
 		current[Untracked{}] = tunnel
 	}
 	return err
+}
+
+func readMetadata(current Set) error {
+	for _, v6 := range []bool{false, true} {
+		m, there, err := nft.ReadMetadata(v6)
+		if err != nil {
+			return err
+		}
+		if there {
+			current[Metadata{v6}] = m
+		}
+	}
+	return nil
 }
 
 func (k *Kernel) readSender(current Set) error {

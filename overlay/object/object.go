@@ -76,13 +76,14 @@ const (
 	rankRule
 	rankArrive
 	rankNode
+	rankMetadata // before containers reach the outside
 	rankMasquerade
 	rankUntracked
 	rankAccept
+	rankUserCall // the new rule matches the former marks too
 	rankOpen
 	rankNodePorts
 	rankOpenFor
-	rankUserCall
 	rankOpening
 	rankAdmit
 	rankMTU

@@ -16,9 +16,14 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/internal/internet"
+	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -180,4 +185,80 @@ func ignoredUserChains(s survey) (found []string) {
 		}
 	}
 	return found
+}
+
+// routesThat returns the host names of the routes that match and have no step with a name, each with its service.
+func (s survey) routesThat(match func(web.Route) bool, without string) (found []string) {
+	for _, r := range s.http.Routes {
+		named := r.Host != route.AnyHost && !internet.IsAddr(r.Host)
+		if named && match(r) && !slices.ContainsFunc(r.Steps, func(s web.Step) bool { return s.Name == without || s.Name == "block" }) {
+			found = append(found, r.Host+" of service "+r.ServiceName)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(found)))
+}
+
+// privateNames finds the routes that will refuse clients on the internet.
+func privateNames(s survey) (found []string) {
+	for _, name := range s.routesThat(func(r web.Route) bool { return internet.IsPrivateName(r.Host) }, "allow") {
+		found = append(found, name+" will admit only private addresses; list its clients in the label "+label.HTTPAllow)
+	}
+	return found
+}
+
+// plainHTTP finds the public names that are served over plain HTTP only because their certificate is missing.
+func plainHTTP(s survey) (found []string) {
+	lacks := func(r web.Route) bool {
+		return r.Certificate == web.CertificateOrdered && !internet.IsPrivateName(r.Host)
+	}
+	for _, name := range s.routesThat(lacks, "http") {
+		found = append(found, name+" has no certificate, and will serve plain HTTP only to a trusted proxy; "+
+			"get one, or give the route the label "+label.HTTPTLS+"=optional")
+	}
+	return found
+}
+
+// notice returns one line with the names of the services that match in place of %s, or nothing if none does.
+func (s survey) notice(format string, match func(swarm.ServiceSpec, *swarm.ContainerSpec) bool) []string {
+	const named = 20
+	var names []string
+	for _, service := range s.services {
+		if match(service.Spec, cmp.Or(service.Spec.TaskTemplate.ContainerSpec, &swarm.ContainerSpec{})) {
+			names = append(names, service.Spec.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return []string{fmt.Sprintf(format, phrase.Some(names, named))}
+}
+
+func publishedPorts(s survey) []string {
+	return s.notice("the published ports of %s stay open, but new ones obey the nodes' firewalls; "+
+		`afterwards, run "meshctl swarm update --old-ports keep" or "close"`,
+		func(s swarm.ServiceSpec, _ *swarm.ContainerSpec) bool {
+			return s.EndpointSpec != nil && len(s.EndpointSpec.Ports) > 0
+		})
+}
+
+func readOnlySockets(s survey) []string {
+	return s.notice("new tasks of %s can only read from Docker's socket; if they must change something, remove :ro from the mount",
+		func(_ swarm.ServiceSpec, c *swarm.ContainerSpec) bool { return placement.ReadsSocket(c) })
+}
+
+func hiddenVariables(s survey) []string {
+	return s.notice("viewers and plans will not show the values of the variables of %s; give the role operator to users who need them",
+		func(_ swarm.ServiceSpec, c *swarm.ContainerSpec) bool { return len(c.Env) > 0 })
+}
+
+func metadataServices(s survey) []string {
+	return s.notice("%s can still reach the cloud's metadata service; afterwards, give those that need it the label "+label.AllowTo+
+		`=any,169.254.169.254, and run "meshctl swarm update --metadata restricted"`,
+		func(s swarm.ServiceSpec, _ *swarm.ContainerSpec) bool { return s.Labels[label.AllowTo] == "" })
+}
+
+func registryLogins(s survey) []string {
+	return s.notice(`"compose up" will store a registry login for %s only if that is needed; to store it anyway, add --with-registry-auth`,
+		func(_ swarm.ServiceSpec, c *swarm.ContainerSpec) bool { return label.InProject(c) })
 }

@@ -8,12 +8,15 @@ import (
 	"strings"
 
 	"github.com/docker/cli/cli"
+	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -24,7 +27,9 @@ var (
 	// blockers find what would keep the new daemon from starting. --force does not override them.
 	blockers = []check{removedFlags}
 	// risks has one check for each default that this release changes, if the change can harm a running service.
-	risks = []check{unpinnedVolumes, newlyPinned, jobsWithoutRetry, unlimitedLogs, ignoredUserChains}
+	risks = []check{unpinnedVolumes, newlyPinned, jobsWithoutRetry, unlimitedLogs, ignoredUserChains, plainHTTP}
+	// notices are about new defaults that take nothing from a running task, or only what it should never have had. They stop no upgrade.
+	notices = []check{publishedPorts, readOnlySockets, hiddenVariables, privateNames, metadataServices, registryLogins}
 )
 
 // survey describes a cluster before its upgrade.
@@ -35,6 +40,7 @@ type survey struct {
 	labels   map[string]string
 	services []swarm.Service
 	problems report.Problems
+	http     web.Status
 	// nodes are the nodes to upgrade that run the previous release.
 	nodes []surveyedNode
 }
@@ -53,6 +59,7 @@ const checkFailed = 3
 const (
 	refusalHeading = "the cluster is not ready for this upgrade:"
 	riskHeading    = "the upgrade changes defaults that this cluster relies on:"
+	noticeHeading  = "these defaults change too:"
 	riskAdvice     = "\n" + `Change that first, or accept it with "meshctl node upgrade --force"`
 )
 
@@ -101,17 +108,21 @@ func checkSkew(ctx context.Context, api client.APIClient) error {
 	return refusal(fmt.Sprintf("its level is %d, and a rolling upgrade needs level %d: %s", level.Level, store.Floor, step))
 }
 
-// checkRisks runs the blockers and the risks for an upgrade of nodes. With force, it returns the risks as a warning instead of an error.
-func checkRisks(ctx context.Context, api client.APIClient, nodes []swarm.Node, logins map[string]login, force bool) (string, error) {
+// checkRisks runs all checks for an upgrade of nodes, and prints the notices. With force, it returns the risks as a warning instead of an
+// error.
+func checkRisks(ctx context.Context, dockerCLI command.Cli, nodes []swarm.Node, logins map[string]login, force bool) (string, error) {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n swarm.Node) bool { return (&store.Node{Node: n}).Capability() >= store.Capability })
 	if len(nodes) == 0 {
 		return "", nil
 	}
-	s, err := takeSurvey(ctx, api, nodes, logins)
+	s, err := takeSurvey(ctx, dockerCLI.Client(), nodes, logins)
 	if err != nil && force {
 		return err.Error(), nil
 	} else if err != nil {
 		return "", err
+	}
+	if found := s.run(notices); len(found) > 0 {
+		fmt.Fprintln(dockerCLI.Err(), "Note:", listFindings(noticeHeading, found))
 	}
 	blocking, risky := s.run(blockers), s.run(risks)
 	switch {
@@ -146,6 +157,11 @@ func takeSurvey(ctx context.Context, api client.APIClient, nodes []swarm.Node, l
 	s := survey{labels: cluster.Swarm.Spec.Labels, services: services.Items}
 	if err := meshapi.New(api).Get(ctx, report.ProblemsPath, nil, &s.problems); err != nil {
 		return s, fmt.Errorf("list the problems: %w", err)
+	}
+	if slices.ContainsFunc(s.services, func(s swarm.Service) bool { return label.AsksHTTP(s.Spec.Labels) }) {
+		if err := meshapi.New(api).Get(ctx, "/mesh/http", nil, &s.http); err != nil {
+			return s, fmt.Errorf("list the host names: %w", err)
+		}
 	}
 	s.declared, err = declaredVolumes(ctx, api, s.services)
 	if err != nil {

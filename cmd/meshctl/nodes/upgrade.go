@@ -57,7 +57,7 @@ func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, o Upgrad
 				"Name the user with --user, or say how ssh reaches the node: meshctl node update --label-add %s=USER@HOST %s", n.Description.Hostname, err, label.SSH, n.ID)
 		}
 	}
-	warning, err := checkRisks(ctx, api, nodes, logins, o.Force)
+	warning, err := checkRisks(ctx, dockerCLI, nodes, logins, o.Force)
 	if err != nil || o.Check {
 		return err
 	}

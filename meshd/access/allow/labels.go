@@ -157,7 +157,8 @@ func (c *check) policy(s *swarm.ServiceSpec) {
 	}
 	rules, _ := policy.ParseTo(s.Labels[label.AllowTo])
 	for _, r := range rules {
-		if r.Peer.Kind == policy.Range && c.restricted(r.Peer.Range) {
+		metadata := netpolicy.RestrictsMetadata(c.v) && r.Peer.Range.IsSingleIP() && policy.IsMetadata(r.Peer.Range.Addr())
+		if r.Peer.Kind == policy.Range && c.restricted(r.Peer.Range) || metadata {
 			c.forAdmins("label %s with the restricted range %s", label.AllowTo, r.Peer.Range)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -67,6 +68,9 @@ func storeSettings(tx *store.Tx, want swarm.Spec, rotate map[string]bool) error 
 		return err
 	}
 	if err := spec.RequireKnown(tx.View, label.OnCluster, old.Spec.Labels, want.Labels); err != nil {
+		return err
+	}
+	if err := lint.CheckRestrictions(label.OnCluster, want.Labels, old.Spec.Labels); err != nil {
 		return err
 	}
 	if err := volumes.CheckSwarmLabel(want.Labels); err != nil {
@@ -134,7 +138,7 @@ func rotateToken(token string) string {
 // zero means "unchanged".
 func mergeSwarmSpec(old, spec swarm.Spec) swarm.Spec {
 	spec.Name = old.Name
-	for _, l := range []string{label.LogLimit, label.BackupPassword} { // some clients drop the labels
+	for _, l := range []string{label.LogLimit, label.BackupPassword, label.Metadata, label.OldPorts} { // some clients drop the labels
 		if value := cmp.Or(spec.Labels[l], old.Labels[l]); value != "" {
 			spec.Labels[l] = value
 		}

@@ -1,6 +1,7 @@
 package containers
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
@@ -46,7 +48,7 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || c.spec == nil {
 		return h.Engine.Forward(w, r)
 	}
-	if err := netpolicy.CheckLabels(c.labels); err != nil {
+	if err := cmp.Or(netpolicy.CheckLabels(c.labels), lint.CheckRestrictions(label.OnContainer, c.labels, nil)); err != nil {
 		return err
 	}
 	names, plan, err := h.attachNetworks(r.Context(), &c, r.URL.Query().Get("name"))

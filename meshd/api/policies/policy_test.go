@@ -78,10 +78,12 @@ func TestPolicyList(t *testing.T) {
 	const silent = `"Missing":[{"ID":"node2id","Hostname":"node2","Reason":"silent"}]`
 	r.Do("GET", "/mesh/policy?name=shop&if-used=1", nil).Want(200, `{"Workloads":[]}`)
 	deployInShop(r, "web", "front", `"mesh.allow.from":"none",`).Want(200, "also refuses the visitors")
-	deployInShop(r, "web", "front", `"mesh.allow.from":"db",`).Want(200, "")
+	deployInShop(r, "web", "front", `"mesh.allow.from":"db",`).Want(400, "also published for everybody")
+	deployInShop(r, "web", "front", `"mesh.allow.from":"db:81",`).Want(200, "")
 	for _, name := range []string{"shop", "stack/shop", "shop_web", "network/front"} {
 		r.Do("GET", "/mesh/policy?name="+name, nil).Want(200, silent).Want(200,
-			`"From":[{"Rule":"db","Problem":"no such service"},{"Rule":"outside:80","Implied":true}],"To":[{"Rule":"any","Implied":true}],"Nodes":2,"Acknowledged":1`)
+			`"From":[{"Rule":"db:81","Problem":"no such service"},{"Rule":"outside:80","Implied":true}],`+
+				`"To":[{"Rule":"any","Implied":true}],"Nodes":2,"Acknowledged":1`)
 	}
 	deployInShop(r, "web", "front", "").Want(200, "")
 	r.Do("GET", "/mesh/policy?name=shop&if-used=1", nil).Want(200, silent+`,"Changed":true`)

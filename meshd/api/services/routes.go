@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/throttle"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/meshd/observe/usage"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/logs"
@@ -22,9 +23,10 @@ type Handlers struct {
 	Engine *engine.Engine
 	Images *pinning.Pinner
 	// Ports are the ports of meshd itself, which services cannot publish.
-	Ports   spec.NodePorts
-	Queue   throttle.Queue
-	readers logs.Readers
+	Ports     spec.NodePorts
+	Queue     throttle.Queue
+	readers   logs.Readers
+	firewalls arrival.Firewalls
 }
 
 // Routes returns the routes of all handlers.

@@ -130,7 +130,8 @@ func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c membe
 	}
 	notes = append(notes, scaleNotes(c, &want, false)...)
 	notes = append(notes, wire.Warnings(w)...)
-	wire.Reply(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: id, Warnings: slices.Concat(warnings(r.Context(), c, &want), notes, imageWarnings(&want, failed))})
+	warnings := slices.Concat(h.warnings(r.Context(), c, &want), notes, imageWarnings(&want, failed))
+	wire.Reply(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: id, Warnings: warnings})
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
+	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/absence"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -28,6 +30,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 	"github.com/meshd/meshd/orchestrator/volumes/renames"
 	"github.com/meshd/meshd/overlay/attach/netopt"
+	"github.com/meshd/meshd/overlay/policy"
 )
 
 // admit returns the checks for a change of a service. A draft is also judged as a whole.
@@ -39,8 +42,9 @@ func admit(c member.Control) deploy.Admit {
 }
 
 // warnings returns a warning for each setting that meshd does not apply as requested.
-func warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out []string) {
+func (h *Handlers) warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out []string) {
 	current := s // s is not stored by a rollback
+	var newPorts []policy.Ports
 	c.Store().View(func(v *store.View) {
 		out = spec.HTTPWarnings(v, s)
 		for _, a := range s.TaskTemplate.Networks {
@@ -50,6 +54,7 @@ func warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out 
 		}
 		if stored := v.ServiceByName(s.Name); stored != nil {
 			current, s = &stored.Spec, volumes.SpecWithKept(stored, s)
+			newPorts = addedPorts(stored)
 			out = append(out, spec.ServiceWarnings(v, &stored.Spec)...)
 			out = append(out, spec.ZoneWarnings(v, &stored.Spec)...)
 			out = append(out, elastic.IdleWarnings(v, &stored.Spec)...)
@@ -63,6 +68,7 @@ func warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out 
 			out = append(out, volumes.Warnings(v, stored, services.Tasks(s.Mode, 0))...)
 		}
 	})
+	out = append(out, h.firewalls.Warnings(ctx, c, s.Name, newPorts)...)
 	for _, f := range arrival.Addresses(ctx, c, current) {
 		out = append(out, f.Says+": "+f.Advice)
 	}
@@ -73,6 +79,17 @@ func warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out 
 		out = append(out, "update order start-first is ignored: updates of this service stop the old task first, because "+reason)
 	}
 	return out
+}
+
+// addedPorts returns the published ports of a service if its last change has concerned them.
+func addedPorts(s *store.Service) []policy.Ports {
+	asked := func(spec *swarm.ServiceSpec) []policy.Ports {
+		return plan.OutsidePorts(spec.Labels, cmp.Or(spec.EndpointSpec, &swarm.EndpointSpec{}).Ports)
+	}
+	if s.PreviousSpec != nil && slices.Equal(asked(s.PreviousSpec), asked(&s.Spec)) {
+		return nil
+	}
+	return plan.OutsidePorts(s.Spec.Labels, s.PossiblePorts())
 }
 
 // serviceBody decodes a service's spec. Old clients send the networks outside of the task template.

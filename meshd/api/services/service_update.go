@@ -106,7 +106,8 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 		notes = append(notes, scaleNotes(c, &ch.Spec, ch.ByHand)...)
 	}
 	notes = append(notes, wire.Warnings(w)...)
-	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(r.Context(), c, &ch.Spec), lifted, notes, imageWarnings(&ch.Spec, failed))})
+	warnings := slices.Concat(h.warnings(r.Context(), c, &ch.Spec), lifted, notes, imageWarnings(&ch.Spec, failed))
+	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: warnings})
 	return nil
 }
 

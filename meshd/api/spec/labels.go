@@ -29,14 +29,6 @@ func validateLabels(s *swarm.ServiceSpec) error {
 		errorOf(reaper.KeepsFor(s)), plan.CheckPublish(s.Labels, ports)); err != nil {
 		return fault.Invalid("%v", err)
 	}
-	if _, found := s.Labels[label.API]; found && !placement.Viewer(s.TaskTemplate.ContainerSpec) {
-		return fault.Invalid("label %s is for containers: use --container-label, or labels instead of deploy.labels in a stack file", label.API)
-	}
-	for _, l := range []string{label.Privileged, label.Devices} {
-		if _, found := s.Labels[l]; found {
-			return fault.Invalid("label %s is for containers: use --container-label", l)
-		}
-	}
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -28,7 +29,7 @@ func ipVersions(r network.CreateRequest) (v4, v6 bool) {
 	return v4, r.EnableIPv6 != nil && *r.EnableIPv6
 }
 
-// validateNetworkNameAndSize checks the name of a network, and the size of its labels and options.
+// validateNetworkNameAndSize checks the name of a network, the size of its labels and options, and that no label restricts in vain.
 func validateNetworkNameAndSize(r network.CreateRequest) error {
 	if Predefined[r.Name] {
 		return fault.New(http.StatusForbidden, "%s is a pre-defined network and cannot be created", r.Name)
@@ -36,7 +37,10 @@ func validateNetworkNameAndSize(r network.CreateRequest) error {
 	if err := validateName(r.Name); err != nil {
 		return err
 	}
-	return validateNetworkSizes(r)
+	if err := validateNetworkSizes(r); err != nil {
+		return err
+	}
+	return lint.CheckRestrictions(label.OnNetwork, r.Labels, nil)
 }
 
 // ValidateNetwork checks a request for a new overlay network.
@@ -57,6 +61,11 @@ func ValidateNetwork(r network.CreateRequest) error {
 	}
 	if err := validateMulticast(r); err != nil {
 		return err
+	}
+	for _, option := range keysOf(r.Options) {
+		if advice := label.UnmetRestriction(option, r.Options[option]); advice != "" {
+			return fault.Invalid("option %.80q has no effect on overlay networks: %s", option, advice)
+		}
 	}
 	if err := validateMTU(r.Options); err != nil {
 		return err

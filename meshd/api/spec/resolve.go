@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/leader/autoscale"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -116,6 +117,12 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		return fault.Invalid("%v", err)
 	}
 	if err := resolveHTTP(v, spec, selfID); err != nil {
+		return err
+	}
+	if err := exposure.CheckBypasses(v, spec, v.Service(selfID)); err != nil {
+		return err
+	}
+	if err := volumes.CheckOptions(v, spec, v.Service(selfID), services.Tasks(spec.Mode, 0)); err != nil {
 		return err
 	}
 	if err := autoscale.Admit(v, spec, v.Service(selfID)); err != nil {

@@ -9,7 +9,10 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -70,10 +73,19 @@ func CheckNewViolations(s *swarm.ServiceSpec, stored *store.Service) error {
 // does not have them.
 func findViolations(s *swarm.ServiceSpec) (out violations) {
 	t := &s.TaskTemplate
-	for _, label := range keysOf(s.Labels) {
-		if err := plan.CheckPublishCount(label, s.Labels[label]); err != nil {
-			out.add(cause{"publish count", label, strings.Count(s.Labels[label], ",")}, fault.Invalid("%v", err))
+	for _, key := range keysOf(s.Labels) {
+		if err := plan.CheckPublishCount(key, s.Labels[key]); err != nil {
+			out.add(cause{"publish count", key, strings.Count(s.Labels[key], ",")}, fault.Invalid("%v", err))
 		}
+	}
+	for _, m := range lint.Service(s) {
+		if m.Lost {
+			out.add(cause{rule: "label", value: m.Says}, fault.Invalid("%v", m))
+		}
+	}
+	if c := t.ContainerSpec; placement.ReadsSocket(c) && label.IsOn(c.Labels[label.EngineSocket]) {
+		out.add(cause{rule: "socket"},
+			fault.Invalid("container label %s gives full access to the engine, but its socket is mounted read-only: remove one", label.EngineSocket))
 	}
 	out = append(out, processViolations(t.ContainerSpec)...)
 	if c, err := expandTemplates(s); err != nil {

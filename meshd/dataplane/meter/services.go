@@ -132,7 +132,7 @@ func (m *Meter) list(id string, labels map[string]string) *service {
 	}
 	s := m.services[id]
 	idle, _ := elastic.IdleOf(labels) // managers have checked them
-	scale, _ := elastic.ScaleOf(&swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: labels}})
+	scale, _ := elastic.ScaleOf(&swarm.ServiceSpec{Labels: labels})
 	s.after, s.metric, s.listed = idle.After, scale.Metric, time.Now()
 	return s
 }

@@ -16,7 +16,7 @@ func TestConnectionsBeyondTheLimitAreCounted(t *testing.T) {
 	h.Set([]plan.Hold{{Service: "s"}}, policy.State{})
 	h.counts["s"] = maxHeld
 	h.Hold(ebpf.SYN{})
-	want := overlimit.Status{Event: overlimit.Event{Limit: overlimit.HeldConnections, Value: maxHeld, Service: "s"}, Total: 1, Problem: true}
+	want := overlimit.Status{Limit: overlimit.HeldConnections, Value: maxHeld, Service: "s", Total: 1, Problem: true}
 	if got := h.Limits.Read(); len(got) != 1 || got[0] != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

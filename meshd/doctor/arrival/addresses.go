@@ -1,4 +1,5 @@
-// Package arrival finds published ports and routes at which no visitor can arrive: no node has their address, or the task does not listen.
+// Package arrival finds published ports and routes at which no visitor can arrive: no node has their address, a firewall
+// blocks them, or the task does not listen.
 package arrival
 
 import (

@@ -24,6 +24,7 @@ const (
 	ByDestination Reason = "no rule in mesh.allow.from"
 	ByBoth        Reason = "no rule at either end"
 	ByRestriction Reason = "restricted range"
+	ByMetadata    Reason = "the cloud's metadata service"
 	// ByChange is for refusals that the rules do not explain any more when the node reads them.
 	ByChange Reason = "rules or addresses changed"
 )
@@ -105,6 +106,6 @@ const maxText = 255
 
 // Bounded reports whether a key from another node has a reason and a size that a Recorder can produce.
 func (k Key) Bounded() bool {
-	known := slices.Contains([]Reason{"", BySource, ByDestination, ByBoth, ByRestriction, ByChange}, k.Reason)
+	known := slices.Contains([]Reason{"", BySource, ByDestination, ByBoth, ByRestriction, ByMetadata, ByChange}, k.Reason)
 	return known && max(len(k.From.Name), len(k.From.Kind), len(k.To.Name), len(k.To.Kind)) <= maxText
 }

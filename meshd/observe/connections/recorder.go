@@ -3,6 +3,7 @@ package connections
 import (
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -89,6 +90,16 @@ func (r *Recorder) Lookup(w *policy.Workload, name string, refused bool) {
 	} else if audited(w) {
 		r.add(r.learned, Entry{Key: k, First: now, Last: now})
 	}
+}
+
+// Metadata adds a TCP connection to a metadata service that was refused.
+func (r *Recorder) Metadata(from policy.Peer, to netip.AddrPort) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := wallClock()
+	from.Name = from.Name[:min(len(from.Name), maxText)]
+	k := Key{From: from, To: addressPeer(to.Addr()), Protocol: policy.TCP, Port: to.Port(), Refused: true, Reason: ByMetadata}
+	r.deny(Entry{k, now, now, 1})
 }
 
 // wallClock returns the time as it is after a restart, without a monotonic reading.

@@ -97,10 +97,18 @@ const (
 	// RevocationHeld means that a change that takes access away is not in force, because the new version of its service still waits.
 	// Remedy: Find out what the deploy waits for, and correct that.
 	RevocationHeld = "revocation_held"
-	// PortUnrestricted means that a port is open although `mesh.publish` restricts it, because the engine or the task opens it, and not
-	// meshd.
-	// Remedy: Publish the port in another way, as the problem says, or close it with a firewall.
+	// PortUnrestricted means that a service from an earlier release restricts a port, but that is open on another path.
+	// Remedy: Close that path, or say with a label that it is meant, as the problem says.
 	PortUnrestricted = "port_unrestricted"
+	// OldPortsOpen means that ports which an earlier release has published still pass a firewall that has no rule for them.
+	// Remedy: Add the rules that you want, and run `meshctl swarm update --old-ports close`. Or confirm the ports with `keep`.
+	OldPortsOpen = string(store.OldPortsOpen)
+	// MetadataOpen means that the tasks of an upgraded cluster can still reach the cloud's metadata service and its credentials.
+	// Remedy: Allow it for the services that need it, and run `meshctl swarm update --metadata restricted`. Or confirm it with `open`.
+	MetadataOpen = "metadata_open"
+	// WriteRefused means that a task has tried to change something through a read-only mount of Docker's socket.
+	// Remedy: If the service may control the whole cluster, remove `:ro` from the mount.
+	WriteRefused = string(store.WriteRefused)
 	// RouteMixed means that services share an HTTP route but protect it differently, so a client that one refuses can reach another.
 	// Remedy: Give these services the same value of the label that the problem names.
 	RouteMixed = "route_mixed"

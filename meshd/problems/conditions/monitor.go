@@ -65,6 +65,10 @@ type Sources struct {
 	Intruders func(context.Context) (map[string]agent.Intruder, error)
 	// ReplacedDirectories is that of agent.Agent. It is optional.
 	ReplacedDirectories func() map[string]string
+	// UnconfirmedPorts is that of dataplane.Dataplane. It is optional.
+	UnconfirmedPorts func() (string, error)
+	// RefusedWrites has, by the name of a service, a request that its read-only socket has refused lately. It is optional.
+	RefusedWrites func() map[string]string
 	// Traffic is that of the load balancer, and View has the IDs of its services.
 	Traffic func() ([]*ebpf.Traffic, error)
 	View    func() agent.View
@@ -129,6 +133,8 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 	m.lookAtLookups()
 	m.lookAtLinks(ctx)
 	m.lookAtPaths()
+	m.lookAtOldPorts()
+	m.lookAtSockets()
 	m.lookWithDoctor()
 	m.lookAtDisks()
 	m.lookForLargest(ctx)

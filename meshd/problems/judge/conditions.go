@@ -62,6 +62,8 @@ func findConditions(c *Case, _ string) {
 				f, judged[same] = conditionOfWay(c, s, OfNode(n).Name, is), true
 			case is.Type == store.ForeignWriter || is.Type == store.SecondServer:
 				f, judged[same] = conditionOfWriter(s, OfNode(n).Name, is), true
+			case is.Type == store.WriteRefused:
+				f, judged[same] = conditionOfSocket(s), true
 			case is.Type == store.DirectoryReplaced:
 				f, judged[same] = conditionOfDirectory(s, OfNode(n).Name), true
 			case is.Type == store.ProcessKilled || is.Type == store.MountFull:

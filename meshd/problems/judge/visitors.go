@@ -6,6 +6,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/plan/exposure"
 	"github.com/meshd/meshd/meshd/problems/catalog"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -14,6 +15,8 @@ func sharesRoutes(s *store.Service) bool { return exposure.Weighted(s.Active().L
 func hasPorts(s *store.Service) bool {
 	return s.Active().EndpointSpec != nil && len(s.Active().EndpointSpec.Ports) > 0
 }
+
+func hasVisitors(s *store.Service) bool { return hasPorts(s) || label.AsksHTTP(s.Active().Labels) }
 
 // judgeMixedRoutes reports routes that are only partly protected.
 func judgeMixedRoutes(q *inquiry) {
@@ -33,5 +36,8 @@ func judgeRestrictedPorts(q *inquiry, s *store.Service) {
 	if err := exposure.CheckRestrictedPorts(q.View, s.Active(), nil); err != nil {
 		says, advice, _ := strings.Cut(err.Error(), "; ")
 		q.warn(OfService(s), checkAccess, catalog.PortUnrestricted, "service "+s.Spec.Name+": "+says, advice)
+	}
+	for _, b := range exposure.Bypasses(q.View, s.Active()) {
+		q.warn(OfService(s), checkAccess, catalog.PortUnrestricted, "service "+s.Spec.Name+": "+b.Says, b.Advice)
 	}
 }

@@ -5,9 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/caddyserver/certmagic"
-	"golang.org/x/net/publicsuffix"
-
+	"github.com/meshd/meshd/internal/internet"
 	"github.com/meshd/meshd/meshd/web"
 )
 
@@ -23,9 +21,5 @@ func IsPublic(ca web.ACME) bool {
 	return ca.Directory == "" || err == nil && slices.ContainsFunc(public, func(domain string) bool { return strings.HasSuffix(u.Hostname(), domain) })
 }
 
-// isPrivate reports whether a name is outside of the public DNS.
-func isPrivate(host string) bool {
-	// Suffixes such as duckdns.org are not ICANN's either, but they have several labels.
-	suffix, icann := publicsuffix.PublicSuffix(host)
-	return !icann && !strings.Contains(suffix, ".") || !strings.Contains(strings.TrimPrefix(host, "*."), ".") || certmagic.SubjectIsInternal(host)
-}
+// isPrivate reports whether a host is an address, or a name outside of the public DNS.
+func isPrivate(host string) bool { return internet.IsAddr(host) || internet.IsPrivateName(host) }

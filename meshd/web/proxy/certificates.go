@@ -80,7 +80,7 @@ func (v *view) addOrder(host string, t *target, before parsed) {
 			v.secrets.zones[t.DNS] = zone
 		}
 		if zone.Err != nil {
-			v.report(t, fmt.Sprintf("%s is served without HTTPS: %v", host, zone.Err))
+			v.report(t, fmt.Sprintf("%s gets no certificate: %v", host, zone.Err))
 			return
 		}
 		v.want.Order[host] = zone
@@ -88,7 +88,7 @@ func (v *view) addOrder(host string, t *target, before parsed) {
 	}
 	switch directory := v.state.ACME.Directory; {
 	case strings.HasPrefix(host, "*.") && !certificates.IsInternal(v.state.ACME, host) && directory != web.Off:
-		v.report(t, fmt.Sprintf("%s is served without HTTPS: a certificate for a wildcard needs the label %s or %s", host, label.HTTPDNS, label.HTTPCertificate))
+		v.report(t, fmt.Sprintf("%s gets no certificate: a wildcard needs the label %s or %s", host, label.HTTPDNS, label.HTTPCertificate))
 	case certificates.IsPublic(v.state.ACME) && certmagic.SubjectIsIP(host):
 		v.report(t, fmt.Sprintf("%s is served without HTTPS: it is an address, not a name; bring a certificate with the label %s, or say %s=off", host, label.HTTPCertificate, label.HTTPTLS))
 	default:

@@ -34,8 +34,8 @@ func TestOrderedNames(t *testing.T) {
 		for _, p := range v.problems {
 			problems.WriteString(p.Name + ": " + p.Text + "\n")
 		}
-		if !strings.Contains(problems.String(), "c: *.bad.example.com is served without HTTPS: secret bad has to contain JSON") ||
-			strings.Contains(problems.String(), "a: *.shop.example.com is served without HTTPS: a certificate for a wildcard needs the label mesh.http.dns") != (directory == "") {
+		if !strings.Contains(problems.String(), "c: *.bad.example.com gets no certificate: secret bad has to contain JSON") ||
+			strings.Contains(problems.String(), "a: *.shop.example.com gets no certificate: a wildcard needs") != (directory == "") {
 			t.Errorf("authority %q: problems:\n%s", directory, problems.String())
 		}
 	}

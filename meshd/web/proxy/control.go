@@ -238,7 +238,7 @@ func (p *Proxy) status(v *view, places iter.Seq[*route.Place]) web.Status {
 	for at := range places {
 		for _, t := range v.places[at].targets {
 			r := web.Route{Host: at.Host, Path: at.Path, Redirect: at.Redirect, Service: t.service.ID, ServiceName: t.service.Name, Name: t.Name, Weight: t.Weight, Problem: t.problem}
-			r.Steps, r.Answers, r.Sleeping = t.steps(), !t.Forwards(), t.sleep.Sleeping
+			r.Steps, r.Answers, r.Sleeping = t.steps(v.places[at]), !t.Forwards(), t.sleep.Sleeping
 			if r.Certificate = web.CertificateNone; !t.Plain && len(v.state.HTTPS) > 0 {
 				r.Certificate, r.CertificateProblem = p.certs.Describe(at.Host)
 				r.Validity = p.certs.Validity(at.Host)

@@ -10,7 +10,7 @@ import (
 
 // steps describes what a route does with a request, in order. It leaves out password hashes and the values of headers, which may be
 // tokens.
-func (t *target) steps() (out []web.Step) {
+func (t *target) steps(at *place) (out []web.Step) {
 	add := func(applies bool, name, format string, args ...any) {
 		if applies {
 			out = append(out, web.Step{Name: name, Text: fmt.Sprintf(format, args...)})
@@ -22,6 +22,7 @@ func (t *target) steps() (out []web.Step) {
 	add(t.Block, "block", "clients get error 403")
 	add(t.OptionalTLS, "http", "served without a redirect to HTTPS")
 	add(len(t.Allow) > 0, "allow", "%v", t.Allow)
+	add(len(t.Allow) == 0 && at.private, "allow", "private addresses, because the name is private")
 	add(t.limiter != nil, "rate", "%d requests in %v", t.Rate.Requests, t.Rate.Per)
 	add(t.ClientCA != "", "client-ca", "secret %s", t.ClientCA)
 	add(t.Auth != "", "auth", "users of secret %s", t.Auth)

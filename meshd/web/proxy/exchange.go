@@ -22,6 +22,7 @@ type exchange struct {
 	start     time.Time
 	client    netip.Addr
 	secure    bool   // whether the client uses HTTPS
+	proxied   bool   // whether a trusted proxy has sent the request
 	port      string // the port that a trusted proxy reports, or empty
 	host      string
 	user      string

@@ -60,6 +60,7 @@ func (x *exchange) findOrigin() {
 	if x.client = clients.ParsePort(r.RemoteAddr).Addr(); !x.view.trusts(x.client) {
 		return
 	}
+	x.proxied = true
 	if proto := firstValue(r.Header, "X-Forwarded-Proto"); proto != "" {
 		x.secure = strings.EqualFold(proto, "https") || strings.EqualFold(proto, "wss")
 	}

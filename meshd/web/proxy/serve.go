@@ -124,7 +124,7 @@ func (x *exchange) route() {
 	}
 	x.target, x.site = t, at.Host
 	t.stats.active.Add(1)
-	if x.redirect(at) || !x.secured() || !x.admitLookalikes(at) || !x.admit() {
+	if x.redirect(at) || !x.secured(at) || !x.admitLookalikes(at) || !x.admit(at) {
 		return
 	}
 	var valid bool
@@ -183,7 +183,7 @@ func (x *exchange) redirect(at *place) bool {
 	if at.Redirect != "" {
 		host = at.Redirect
 	}
-	if !x.target.Plain && !x.target.OptionalTLS && len(x.view.state.HTTPS) > 0 && x.prefersHTTPS(host) {
+	if !x.target.Plain && !x.target.OptionalTLS && len(x.view.state.HTTPS) > 0 && x.prefersHTTPS(at, host) {
 		secure = true
 	}
 	if host == x.host && secure == x.secure {
@@ -206,13 +206,18 @@ func (x *exchange) redirect(at *place) bool {
 	return true
 }
 
-// prefersHTTPS reports whether the certificate of a host is good enough to send clients there. Any is, if they have to log in.
-func (x *exchange) prefersHTTPS(host string) bool {
-	return x.proxy.certs.Trusted(host) || (x.target.users != nil || x.target.auth != nil) && x.proxy.certs.Ready(host)
+// prefersHTTPS reports whether the certificate of a host is good enough to send clients there. Any is, if they need HTTPS.
+func (x *exchange) prefersHTTPS(at *place, host string) bool {
+	return x.proxy.certs.Trusted(host) || x.needsHTTPS(at) && x.proxy.certs.Ready(host)
+}
+
+// needsHTTPS reports whether the client may send a password or a session's cookie, so that plain HTTP needs the route's consent.
+func (x *exchange) needsHTTPS(at *place) bool {
+	return x.target.users != nil || x.target.auth != nil || at.public && !x.proxied
 }
 
 // secured reports whether the route can be served over the request's scheme. If not, it writes an error page.
-func (x *exchange) secured() bool {
+func (x *exchange) secured(at *place) bool {
 	t := x.target
 	switch {
 	case x.secure && t.Plain && x.request.TLS != nil: // a load balancer in front may end TLS
@@ -224,6 +229,10 @@ func (x *exchange) secured() bool {
 	case !x.secure && !t.Plain && !t.OptionalTLS && (t.users != nil || t.auth != nil):
 		x.unserved = true
 		x.page(http.StatusServiceUnavailable, "This address needs a password, and there is no certificate yet to protect it.")
+	case !x.secure && !t.Plain && !t.OptionalTLS && x.needsHTTPS(at):
+		x.unserved = true
+		x.page(http.StatusServiceUnavailable, "This address is served only over HTTPS, and there is no certificate for it yet. "+
+			"The administrator sees with meshctl http ls what is missing.")
 	default:
 		return true
 	}
@@ -232,11 +241,12 @@ func (x *exchange) secured() bool {
 
 // admit enforces the route's block, allowed networks, rate limit, certificates, passwords and body size limit. If it rejects the request, it
 // writes an error page and returns false.
-func (x *exchange) admit() bool {
+func (x *exchange) admit(at *place) bool {
 	t := x.target
 	if t.Block {
 		// A route may redirect some URLs and block all others.
-		if t.Redirect != nil || t.problem != "" || t.users != nil || t.ForwardAuth != "" || t.clientCA != nil || !t.allowed(x.client) || !x.moved() {
+		guarded := t.users != nil || t.ForwardAuth != "" || t.clientCA != nil || !t.allowed(at, x.client)
+		if t.Redirect != nil || t.problem != "" || guarded || !x.moved() {
 			x.page(http.StatusForbidden, "This address is blocked.")
 		}
 		return false
@@ -245,7 +255,7 @@ func (x *exchange) admit() bool {
 		x.page(http.StatusServiceUnavailable, "This service is not set up correctly. The administrator sees the reason with meshctl http ls.")
 		return false
 	}
-	if !t.allowed(x.client) {
+	if !t.allowed(at, x.client) {
 		x.page(http.StatusForbidden, "Clients of your network may not use this service.")
 		return false
 	}
@@ -301,10 +311,10 @@ func (x *exchange) admitLookalikes(at *place) bool {
 			return false
 		}
 		x.target = t
-		if !x.secure && (t.users != nil || t.auth != nil) && (x.redirect(at) || !x.secured()) { // a login may need HTTPS
+		if !x.secure && (t.users != nil || t.auth != nil) && (x.redirect(at) || !x.secured(at)) { // a login may need HTTPS
 			return false
 		}
-		if !x.admit() || t.auth != nil && !x.authorize() {
+		if !x.admit(at) || t.auth != nil && !x.authorize() {
 			return false
 		}
 		// The request's own route may belong to another service, so it gets no identity: neither the real one, nor a forged one.

@@ -61,7 +61,8 @@ func (a *admission) passes(v *view, t *target) bool {
 	was := a.target
 	// An address that leaves the node ends nothing, because a floating address takes its connections along.
 	same := t.Publish == was.Publish && !was.tunnel.Contains(a.client)
-	return t == was || !t.Block && t.allowed(a.client) && (same || t.published(a.request)) &&
+	at := v.places[v.table.Match(a.host, a.request.URL.Path)]
+	return t == was || !t.Block && t.allowed(at, a.client) && (same || t.published(a.request)) &&
 		(t.ForwardAuth == "" || t.ForwardAuth == was.ForwardAuth) && a.validLogin(v, t) && a.validCertificate(v, t)
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/internal/internet"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
 	"github.com/meshd/meshd/meshd/web/proxy/gauge"
@@ -193,7 +194,10 @@ func (t *target) published(r *http.Request) bool {
 	return ok && slices.Contains(t.addresses, clients.Address(local))
 }
 
-// allowed reports whether a client's network may use the route.
-func (t *target) allowed(client netip.Addr) bool {
-	return len(t.Allow) == 0 || slices.ContainsFunc(t.Allow, func(p netip.Prefix) bool { return p.Contains(client) })
+// allowed reports whether a client's network may use the route at a place. The unspecified address stands for an unknown client.
+func (t *target) allowed(at *place, client netip.Addr) bool {
+	if len(t.Allow) == 0 {
+		return !at.private || t.tunnel.Contains(client) || !internet.HasAddr(client) && !client.IsUnspecified()
+	}
+	return slices.ContainsFunc(t.Allow, func(p netip.Prefix) bool { return p.Contains(client) })
 }

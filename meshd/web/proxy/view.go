@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/internal/internet"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
@@ -41,6 +42,8 @@ type view struct {
 type place struct {
 	*route.Place
 	targets []*target
+	// private and public say what kind of name the host is, if web.State.ClosedByDefault is set. An address or a default route has neither.
+	private, public bool
 }
 
 // newView compiles a state. It carries over backends and per-route runtime state from the previous view.
@@ -55,6 +58,10 @@ func newView(s web.State, before *view) *view {
 	v.problems = slices.Clone(v.table.Problems())
 	for p := range v.table.Places() {
 		at := &place{Place: p}
+		if s.ClosedByDefault && p.Host != route.AnyHost && !internet.IsAddr(p.Host) {
+			at.private = internet.IsPrivateName(p.Host)
+			at.public = !at.private
+		}
 		for _, of := range p.Targets {
 			t := v.target(of, before)
 			if at.targets = append(at.targets, t); t.clientCA != nil {

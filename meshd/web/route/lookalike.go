@@ -15,9 +15,11 @@ type guarded struct {
 }
 
 // restricts reports whether the route refuses some clients or requests.
-func (r *Route) restricts() bool {
-	return r.Block || r.Auth != "" || len(r.Users) > 0 || r.ForwardAuth != "" || r.ClientCA != "" || len(r.Allow) > 0 ||
-		r.Publish != "" || r.Rate != Rate{}
+func (r *Route) restricts() bool { return r.Guarded() || r.Rate != Rate{} }
+
+// Guarded reports whether the route is closed to some clients.
+func (r *Route) Guarded() bool {
+	return r.Block || r.Auth != "" || len(r.Users) > 0 || r.ForwardAuth != "" || r.ClientCA != "" || len(r.Allow) > 0 || r.Publish != ""
 }
 
 // Lookalikes returns the restricted places that a request does not match, although an application may take its path for theirs. Express

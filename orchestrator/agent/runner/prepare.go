@@ -80,6 +80,13 @@ func createMountpoints(h *container.HostConfig) {
 // mountAPI chooses the socket for a task that mounts the engine's.
 func (cr creator) mountAPI(t agent.Task, h *container.HostConfig) error {
 	own := strings.TrimPrefix(cr.cfg.Socket, "unix://")
+	if t.LimitsSocket {
+		reader, err := cr.cfg.ReaderAPI(t.ServiceName)
+		if err != nil {
+			return fmt.Errorf("open the API's read-only socket: %w", err)
+		}
+		containerspec.ReplaceReadOnlySocket(h, reader)
+	}
 	if !placement.Viewer(t.Task.Spec.ContainerSpec) {
 		return containerspec.ReplaceEngineSocket(t, h, own, cr.cfg.API)
 	}

@@ -61,6 +61,8 @@ type Config struct {
 	API string
 	// ViewerAPI returns the path of the socket for a stack's tasks with label.API.
 	ViewerAPI func(stack string) (string, error)
+	// ReaderAPI returns the path of the socket for a service's tasks that mount the engine's read-only.
+	ReaderAPI func(service string) (string, error)
 	// TaskDir is the directory for files of individual tasks. The engine must have access to
 	// it.
 	TaskDir string

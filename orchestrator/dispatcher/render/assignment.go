@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -19,7 +20,7 @@ import (
 // gone after a restart.
 func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	out := protocol.Assignment{Task: v.JoinTask(t), Beside: t.Beside, WayOut: t.WayOut, Fenced: t.Fenced, Standby: tasklife.In(t, tasklife.Standby)}
-	out.Early, out.Claim = tasklife.In(t, tasklife.Standby|tasklife.Waiting), t.Claim
+	out.Early, out.Claim, out.OldPorts = tasklife.In(t, tasklife.Standby|tasklife.Waiting), t.Claim, t.OldPorts
 	for i, a := range out.Task.NetworksAttachments {
 		out.Task.NetworksAttachments[i].Network = networkReference(a.Network)
 	}
@@ -58,7 +59,7 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	}
 	out.Secrets, out.Configs = filesOf(v, spec.Template)
 	if c := v.Cluster(); c != nil {
-		out.LogLimit = label.LogBytes(c.LogLimit())
+		out.LogLimit, out.LimitsSocket = label.LogBytes(c.LogLimit()), c.ClosedByDefault && placement.ReadsSocket(container)
 	}
 	out.Reload = PendingReload(t)
 	out.Volumes = volumes.Assigned(v, t)

@@ -96,12 +96,16 @@ func Network(v *store.View, n *store.Network) protocol.Network {
 	}
 }
 
-// HTTPLabels returns the labels of the swarm that the HTTP proxies of its nodes need. c may be nil.
+// HTTPLabels returns the settings of the swarm for protocol.Network.HTTP. c may be nil.
 func HTTPLabels(c *store.Cluster) map[string]string {
 	if c == nil {
 		return nil
 	}
-	return label.OfClusterForNodes(c.Spec.Labels)
+	out := label.OfClusterForNodes(c.Spec.Labels)
+	if c.ClosedByDefault {
+		out[protocol.ClosedByDefault], out[label.Metadata] = "true", c.Metadata()
+	}
+	return out
 }
 
 func subnets(n *store.Network) []protocol.Subnet {
@@ -144,7 +148,7 @@ func Service(v *store.View, s *store.Service, n *store.Network) protocol.Service
 	out.Wait, out.Sleeping = elastic.Sleeps(s).Wait, s.Sleep != nil
 	out.OnlyPrimary, out.Primary = primary.Used(s), s.Primary.Task
 	if n.Spec.Ingress {
-		out.Ports = openPorts(s)
+		out.Ports, out.OldPorts = openPorts(s), s.OldPorts
 		if label.AsksHTTP(s.Active().Labels) {
 			out.Created, out.Held = s.CreatedAt, heldByVolumes(v, s)
 			out.Labels, out.KnownSettings = label.WithoutUnknownSettings(out.Labels), true
@@ -263,7 +267,7 @@ func SameService(a, b *store.Service) bool {
 		reflect.DeepEqual(a.Confined, b.Confined) && a.Primary.Task == b.Primary.Task &&
 		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) && elastic.Sleeps(a) == elastic.Sleeps(b) && (a.Sleep == nil) == (b.Sleep == nil) &&
 		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b) &&
-		reflect.DeepEqual(a.Data, b.Data) && volumes.Single(a) == volumes.Single(b)
+		reflect.DeepEqual(a.Data, b.Data) && volumes.Single(a) == volumes.Single(b) && slices.Equal(a.OldPorts, b.OldPorts)
 }
 
 // workloadOf returns the identity and the policy of a hook or an attachment. It returns nil for other tasks, and for the hook of a

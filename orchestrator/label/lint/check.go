@@ -1,13 +1,15 @@
-// Package lint finds mesh.* labels that have no effect, because they are unknown, invalid or on the wrong kind of object. Docker
-// accepts any label, so these are warnings and not errors.
+// Package lint finds mesh.* labels that have no effect, because they are unknown, invalid or on the wrong kind of object. The API refuses
+// new ones that may be meant to protect something, and warns of the others.
 package lint
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
@@ -15,20 +17,44 @@ import (
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
-// maxMistakes limits the work and the text for one object, which can have thousands of labels.
-const maxMistakes = 20
+// maxMistakes and maxUnknown limit the text and the work for one object, which can have thousands of labels.
+const maxMistakes, maxUnknown = 20, 500
 
 // Mistake describes a label without effect. Its texts never contain the label's value.
 type Mistake struct {
 	Says, Advice string
 	// Foreign is set if the label resembles none of meshd's, so that it may belong to another program.
 	Foreign bool
+	// Lost is set if it is, or resembles, a label of meshd that would have an effect elsewhere. Restricts is set if that limits access.
+	Lost, Restricts bool
+}
+
+// Error implements error.
+func (m Mistake) Error() string { return m.Says + ": " + m.Advice }
+
+// restricting begin the labels that limit access.
+var restricting = []string{label.Publish, label.HTTP, "mesh.allow", label.Policy, label.API, label.Encrypt}
+
+func restricts(key string) bool {
+	return slices.ContainsFunc(restricting, func(name string) bool { return strings.HasPrefix(strings.ToLower(key)+".", name+".") })
+}
+
+// CheckRestrictions returns the first label that would limit access in another place or spelling, and is not among those before.
+func CheckRestrictions(at label.Place, labels, before map[string]string) error {
+	labels = maps.Clone(labels)
+	maps.DeleteFunc(labels, func(key, _ string) bool { return before[key] != "" })
+	for _, m := range check(nil, at, labels) {
+		if m.Restricts {
+			return errdefs.ErrInvalidArgument.WithMessage(m.Error())
+		}
+	}
+	return nil
 }
 
 // Warnings returns one line for each mistake.
 func Warnings(mistakes []Mistake) (out []string) {
 	for _, m := range mistakes {
-		out = append(out, m.Says+": "+m.Advice)
+		out = append(out, m.Error())
 	}
 	return out
 }
@@ -56,17 +82,11 @@ func Object(o store.Object) []Mistake {
 
 // Service returns the first mistakes in the labels of a service, of its containers and of its volumes.
 func Service(s *swarm.ServiceSpec) []Mistake {
-	out := check(nil, label.OnService, s.Labels)
-	c := s.TaskTemplate.ContainerSpec
-	if c == nil {
-		return out
-	}
-	own := maps.Clone(c.Labels)
-	maps.DeleteFunc(own, func(key, value string) bool { // some stack files set the same labels in both places
-		same, found := s.Labels[key]
-		return found && same == value
-	})
-	out = check(out, label.OnTask, own)
+	c := cmp.Or(s.TaskTemplate.ContainerSpec, &swarm.ContainerSpec{})
+	out := check(nil, label.OnService, without(s.Labels, c.Labels, func(key string) bool {
+		return takes(label.OnTask, key) && !takes(label.OnService, key)
+	}))
+	out = check(out, label.OnTask, without(c.Labels, s.Labels, func(string) bool { return true }))
 	for _, m := range c.Mounts {
 		if m.VolumeOptions != nil {
 			out = check(out, label.OnVolume, m.VolumeOptions.Labels)
@@ -75,13 +95,23 @@ func Service(s *swarm.ServiceSpec) []Mistake {
 	return out
 }
 
+// without returns the labels except for the matching ones that others has too. Some stack files set the same labels in both places.
+func without(labels, others map[string]string, match func(key string) bool) map[string]string {
+	labels = maps.Clone(labels)
+	maps.DeleteFunc(labels, func(key, value string) bool {
+		same, found := others[key]
+		return found && same == value && match(key)
+	})
+	return labels
+}
+
 // Container returns the first mistakes in the labels of a container that belongs to no service.
 func Container(labels map[string]string) []Mistake { return check(nil, label.OnContainer, labels) }
 
-// check appends the mistakes in labels to out.
+// check appends the mistakes in labels to out. If there are too many, it keeps those that weigh most.
 func check(out []Mistake, at label.Place, labels map[string]string) []Mistake {
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
-		if len(out) >= maxMistakes {
+		if len(out) >= maxUnknown {
 			break
 		}
 		if m, found := mistake(at, key); found {
@@ -90,7 +120,20 @@ func check(out []Mistake, at label.Place, labels map[string]string) []Mistake {
 			out = append(out, Mistake{Says: fmt.Sprintf("label %s on %s has an invalid value", quote(key), at), Advice: "write it like " + l.Example})
 		}
 	}
-	return out
+	if len(out) > maxMistakes {
+		slices.SortStableFunc(out, func(a, b Mistake) int { return b.weight() - a.weight() })
+	}
+	return out[:min(len(out), maxMistakes)]
+}
+
+func (m Mistake) weight() int {
+	switch {
+	case m.Restricts:
+		return 2
+	case m.Lost:
+		return 1
+	}
+	return 0
 }
 
 // invalid reports whether the declaration rejects a value. An empty one is how users turn a label off.
@@ -117,12 +160,14 @@ func mistake(at label.Place, key string) (m Mistake, found bool) {
 	}
 	name := quote(key)
 	if advice := placeAdvice(at, key); advice != "" {
-		return Mistake{Says: fmt.Sprintf("label %s has no effect on %s", name, at), Advice: advice}, true
+		return Mistake{Says: fmt.Sprintf("label %s has no effect on %s", name, at), Advice: advice, Lost: true, Restricts: restricts(key)}, true
 	}
 	m.Says = fmt.Sprintf("unknown label %s on %s has no effect", name, at)
-	switch likely := closest(key); {
+	likely := closest(key)
+	m.Restricts = restricts(key) || restricts(likely)
+	switch m.Lost = m.Restricts || likely != ""; {
 	case likely == "":
-		m.Advice, m.Foreign = "remove it, or look up its name in docs/reference.md", true
+		m.Advice, m.Foreign = "remove it, or look up its name in docs/reference.md", !m.Lost
 		return m, strings.HasPrefix(key, prefix)
 	case takes(at, likely):
 		m.Advice = "you probably mean " + likely

@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -164,7 +165,7 @@ func (s Subject) resolve(v *store.View, rules []policy.Rule) []policy.Rule {
 // admitVisitors appends the implied rules for the published ports and the routes about which the rules say nothing.
 func (s Subject) admitVisitors(rules []policy.Rule) []policy.Rule {
 	for _, p := range s.Ports {
-		protocol, port := protocolOf(p), uint16(cmp.Or(p.TargetPort, p.PublishedPort))
+		protocol, port := publish.Protocol(p), uint16(cmp.Or(p.TargetPort, p.PublishedPort))
 		if (policy.Side{Rules: rules}).NamesVisitors(protocol, port) {
 			continue
 		}
@@ -186,11 +187,10 @@ func implied(kind policy.Kind, ports policy.Ports) policy.Rule {
 	return policy.Rule{Peer: policy.Peer{Kind: kind}, Ports: ports, Implied: true}
 }
 
-func protocolOf(p swarm.PortConfig) policy.Protocol {
-	if p.Protocol == "udp" {
-		return policy.UDP
-	}
-	return policy.TCP
+// RestrictsMetadata reports whether tasks need a rule to reach the metadata services of clouds.
+func RestrictsMetadata(v *store.View) bool {
+	c := v.Cluster()
+	return c != nil && c.ClosedByDefault && c.Metadata() == label.MetadataRestricted
 }
 
 // Restricted returns the restricted ranges of the swarm. If the label is invalid, all addresses are restricted.

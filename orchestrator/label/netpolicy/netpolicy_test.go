@@ -200,19 +200,3 @@ func TestStoredLabelsAllowOtherChanges(t *testing.T) {
 		}
 	})
 }
-
-func TestRangeWithWrongPort(t *testing.T) {
-	cluster(t, "").View(func(v *store.View) {
-		for settings, want := range map[string]int{
-			"from=192.0.2.0/24:30000 port=80":      1,
-			"from=192.0.2.0/24:53 port=53/udp":     1,
-			"from=192.0.2.0/24:22 port=22 port=80": 0,
-			"from=192.0.2.0/24:22,outside port=80": 0,
-			"from=web:81 port=80":                  0,
-		} {
-			if got := Service(service("a", settings)).Warnings(v); len(got) != want {
-				t.Errorf("%s: got %q, want %d warnings", settings, got, want)
-			}
-		}
-	})
-}

@@ -30,23 +30,7 @@ func (s Subject) Warnings(v *store.View) (out []string) {
 				label.AllowFrom, policy.None, s.Name, policy.Format(visitors)))
 		}
 	}
-	return append(out, s.missedPorts(v)...)
-}
-
-// missedPorts warns about a range that limits no published port while one is open to all. Its rule probably has the port of the node.
-func (s Subject) missedPorts(v *store.View) []string {
-	rules := s.Policy(v).From.Rules
-	open := slices.IndexFunc(rules, func(r policy.Rule) bool { return r.Implied && r.Peer.Kind == policy.Outside })
-	idle := slices.IndexFunc(rules, func(r policy.Rule) bool {
-		return r.Peer.Kind == policy.Range && !slices.ContainsFunc(s.Ports, func(p swarm.PortConfig) bool {
-			return r.Ports.Contains(protocolOf(p), uint16(p.TargetPort))
-		})
-	})
-	if open < 0 || idle < 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("%s stays open to all visitors (%s), because the rule %s limits no published port: use the port of the container",
-		s.Name, rules[open], rules[idle])}
+	return out
 }
 
 // Review finds the rules of a cluster that cannot work, and the gaps that policy cannot close. It is valid as long as its view.

@@ -1,19 +1,14 @@
 package firewall
 
 import (
-	"bytes"
-	"encoding/binary"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/google/nftables/xt"
 
-	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/overlay/nft/table"
+	"github.com/meshd/meshd/overlay/policy"
 )
 
 // OpenToAll reports whether other programs' rules let any sender reach a UDP port by one IP version. It is an estimate: a rule that denies
@@ -30,8 +25,7 @@ func OpenToAll(v6 bool, port uint16) (bool, error) {
 			continue
 		}
 		rules, err := t.readWith(c, func(r *nftables.Rule) step {
-			names, narrow := conditionsOf(c, r, port)
-			return stepOf(r).forPort(names, narrow)
+			return stepOf(r).forPort(policy.HasPort(portsOf(c, r), policy.UDP, port), isNarrow(r))
 		})
 		if err != nil {
 			return false, err
@@ -44,7 +38,7 @@ func OpenToAll(v6 bool, port uint16) (bool, error) {
 		}
 		text, err := l.run("-S")
 		rules, bases := parseLegacyWith(text, func(words []string) step {
-			return parseLegacyRule(words).forPort(legacyConditions(words, port))
+			return parseLegacyRule(words).forPort(policy.HasPort(legacyPorts(words), policy.UDP, port), isNarrowLegacy(words))
 		})
 		open = open && rules.acceptsAll(bases)
 		return err
@@ -88,60 +82,24 @@ func (r ruleset) decide(chain string, depth int) verdict {
 	return passesOn
 }
 
-// conditionsOf reports whether a rule names a destination port, and whether it names addresses or devices.
-func conditionsOf(c *nftables.Conn, r *nftables.Rule, port uint16) (names, narrow bool) {
-	const protocol4, protocol6 = 9, 6 // offsets in the IP headers
-	number, loaded := binary.BigEndian.AppendUint16(nil, port), false
-	for _, e := range r.Exprs {
-		isPort := loaded
-		loaded = false
+// isNarrow reports whether a rule names addresses or devices.
+func isNarrow(r *nftables.Rule) bool {
+	return slices.ContainsFunc(r.Exprs, func(e expr.Any) bool {
 		switch e := e.(type) {
 		case *expr.Payload:
-			loaded = e.Base == expr.PayloadBaseTransportHeader && e.Offset == rule.DestinationPort
-			narrow = narrow || e.Base == expr.PayloadBaseNetworkHeader && e.Offset != protocol4 && e.Offset != protocol6
+			return e.Base == expr.PayloadBaseNetworkHeader && !isProtocol(e)
 		case *expr.Meta:
-			narrow = narrow || e.Key != expr.MetaKeyL4PROTO && e.Key != expr.MetaKeyNFPROTO
-		case *expr.Cmp:
-			names = names || isPort && e.Op == expr.CmpOpEq && bytes.Equal(e.Data, number)
-		case *expr.Lookup:
-			names = names || isPort && !e.Invert && setHas(c, &nftables.Set{Table: r.Table, Name: e.SetName}, number)
+			return e.Key != expr.MetaKeyL4PROTO && e.Key != expr.MetaKeyNFPROTO
 		case *expr.Match:
-			names = names || matchNames(e, port)
-			narrow = narrow || e.Name == "set" || e.Name == "iprange"
+			return e.Name == "set" || e.Name == "iprange"
 		}
-	}
-	return names, narrow
+		return false
+	})
 }
 
-func setHas(c *nftables.Conn, s *nftables.Set, key []byte) bool {
-	all, _ := c.GetSetElements(s) // the set may be gone
-	return slices.ContainsFunc(all, func(e nftables.SetElement) bool { return !e.IntervalEnd && bytes.Equal(e.Key, key) })
-}
-
-// matchNames reports whether an extension of iptables names a port.
-func matchNames(m *expr.Match, port uint16) bool {
-	switch info := m.Info.(type) {
-	case *xt.Udp:
-		return info.DstPorts == [2]uint16{port, port}
-	case *xt.Unknown: // struct xt_multiport_v1 of linux/netfilter/xt_multiport.h: flags, count and ports
-		for i := 0; m.Name == "multiport" && i < int((*info)[1]); i++ {
-			if binary.NativeEndian.Uint16((*info)[2+2*i:]) == port {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// legacyConditions is conditionsOf for a rule of iptables-legacy.
-func legacyConditions(words []string, port uint16) (names, narrow bool) {
-	for i, word := range words[:max(0, len(words)-1)] {
-		switch word {
-		case "--dport", "--dports":
-			names = slices.Contains(strings.Split(words[i+1], ","), strconv.Itoa(int(port)))
-		case "-s", "-d", "-i", "--match-set", "--src-range":
-			narrow = true
-		}
-	}
-	return names, narrow
+// isNarrowLegacy is isNarrow for a rule of iptables-legacy.
+func isNarrowLegacy(words []string) bool {
+	return slices.ContainsFunc(words, func(word string) bool {
+		return slices.Contains([]string{"-s", "-d", "-i", "--match-set", "--src-range"}, word)
+	})
 }

@@ -1,5 +1,9 @@
 package firewall
 
+import (
+	"github.com/meshd/meshd/overlay/policy"
+)
+
 // This file finds out what other programs' rules do with a packet that none of them decides about. A firewall
 // that accepts only what it knows drops such packets by default: by the policy of a chain, or by a last rule
 // without conditions. Our rules stand right before that, so that what others deny on purpose stays denied.
@@ -26,6 +30,8 @@ type step struct {
 	ours openingRule
 	// callsUser says that this is the rule of PutCall.
 	callsUser bool
+	// ports are the destination ports that the rule names. Only Gates reads them.
+	ports []policy.Ports
 	// handle identifies the rule in nftables.
 	handle uint64
 }

@@ -21,12 +21,13 @@ const UserTable = "meshd_user"
 
 const (
 	inputChain = "INPUT"
-	// userMark has the bits of openMark, and one more.
-	userMark = openMark | 0x02000000
+	// userMark lacks a bit of openMark, with which a packet would pass a firewall that denies by default. bothMarks has the bits of both.
+	userMark  = 0x4e000000
+	bothMarks = userMark | openMark
 	// callComment identifies our rule in INPUT.
-	callComment = "meshd-published"
+	callComment = "meshd-user-chain"
 	// userComment changes whenever the rules of UserTable do, so that those of another version are replaced.
-	userComment = "DOCKER-USER, 1"
+	userComment = "DOCKER-USER, 2"
 )
 
 // PutUserMarks replaces the rules of UserTable.
@@ -38,7 +39,7 @@ func putUserMarks(socket []expr.Any) error {
 		w.add(mark, toAdmit(), rule.Direction(rule.Reply), socket, rule.Accept())
 		w.add(mark, toAdmit(), setBits(userMark, userMark))
 		unmark := w.base(unmarkIn, nftables.ChainHookInput, last-2)
-		w.add(unmark, toAdmit(), rule.MarkIs(userMark, expr.CmpOpEq, userMark), setBits(userMark, 0))
+		w.add(unmark, toAdmit(), rule.MarkIs(userMark, expr.CmpOpEq, userMark), setBits(bothMarks, 0))
 		return nil
 	})
 }
@@ -88,7 +89,13 @@ func changeCall(input Opening, insert string) error {
 	if err != nil {
 		return err
 	}
-	return tool.restore("*filter\n" + strings.Repeat("-D "+callRule(), strings.Count(rules, callComment)) + insert + "COMMIT\n")
+	var remove strings.Builder
+	for line := range strings.Lines(rules) {
+		if strings.Contains(line, callComment) || strings.Contains(line, formerCallComment) {
+			remove.WriteString("-D" + strings.TrimPrefix(line, "-A"))
+		}
+	}
+	return tool.restore("*filter\n" + remove.String() + insert + "COMMIT\n")
 }
 
 // UserRules visits what "iptables -S" prints for each filter table in which DOCKER-USER may deny packets, and whether INPUT calls it.

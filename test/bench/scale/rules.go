@@ -131,7 +131,7 @@ func (s *scenario) changeRule(ctx context.Context, trial string) (began time.Tim
 		if err != nil {
 			return err
 		}
-		r.Service.Spec.Labels = map[string]string{label.AllowFrom: peerPrefix + trial + "," + rulesFor(guardedName, 9)}
+		r.Service.Spec.Labels = map[string]string{label.AllowFrom: peerPrefix + trial + ",outside," + rulesFor(guardedName, 8)}
 		began = time.Now()
 		_, err = s.api.ServiceUpdate(ctx, r.Service.ID, client.ServiceUpdateOptions{Version: r.Service.Version, Spec: r.Service.Spec})
 		return err

@@ -12,8 +12,8 @@ var orders = map[string]string{
 	"meshd": `report forward backup web plan access observe host doctor setup dataplane floating problems notify dashboard api
 		manager node membership selftest`,
 	"orchestrator": `protocol/feature tasklife/reasons volumes/mark volumes/database placeholder label label/cron protocol store
-		tasklife limits placement control transport filestore volumes migrate label/ journal logs images fence floating demand liveness absence
-		leader volumes/backups volumes/health stats consensus deploy admission dispatcher agent`,
+		tasklife limits placement control transport filestore volumes label/publish migrate label/ journal logs images fence floating demand
+		liveness absence leader volumes/backups volumes/health stats consensus deploy admission dispatcher agent`,
 }
 
 // rank returns the place of a package in an order, or -1.

@@ -118,7 +118,7 @@ func testLogs(t *testing.T, _ recording, path string) {
 	s := kept.New(path, noContainers{}, quiet)
 	defer s.Close()
 	var text []byte
-	query := logs.Query{Names: []string{"brief"}, Options: logs.Options{Stdout: true, Stderr: true, Tail: -1}}
+	query := logs.Query{Names: []string{"brief"}, Stdout: true, Stderr: true, Tail: -1}
 	check(s.Search(t.Context(), query, func([]logs.Service) error { return nil }, func(e logs.Entry) error {
 		text = append(text, e.Data...)
 		return nil

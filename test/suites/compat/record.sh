@@ -141,7 +141,7 @@ populate_level_2() {
 	meshctl volume move moved --to node2
 	meshctl address create "$(address node1 | sed 's/[0-9]*$/50/')"
 	meshctl policy default --stack shop audit
-	docker service update --detach --no-resolve-image --label-add mesh.allow.from=db:8080 --label-add mesh.egress=node1 web
+	docker service update --detach --no-resolve-image --label-add mesh.allow.from=db:8080,outside --label-add mesh.egress=node1 web
 	create caller --network front --constraint node.hostname==node2 --label mesh.policy=audit $image sample probe -every 1s http://web:8080/
 	printf 'new key of the shop' | meshctl secret update shop_key -
 }

@@ -129,16 +129,16 @@ func seeTraffic(p *page) {
 	p.match(".drawing text", `^[\d.]*[1-9]\d*/s$`)
 }
 
-// testCrash checks that the last lines of a program are shown with its problem, and that the crash does not hide a misspelled label.
+// testCrash checks that the last lines of a program are shown with its problem, and that the crash does not hide an invalid label.
 func testCrash(s *scene, p *page) {
 	const line = `unknown command "<b>migrate</b>"` // on standard error
-	s.meshctl("service", "create", "--detach", "--no-resolve-image", "--name", "crash", "--restart-condition", "none", "--label", "mesh.publsh=lo",
-		"meshd/sample:latest", "sample", "<b>migrate</b>")
+	s.meshctl("service", "create", "--detach", "--no-resolve-image", "--name", "crash", "--restart-condition", "none",
+		"--label", "mesh.dns.ttl=soon", "meshd/sample:latest", "sample", "<b>migrate</b>")
 	defer s.meshctl("service", "rm", "crash")
 	p.open("")
 	p.see("Service crash has 0 of 1 tasks: the program exits with code 1", line)
 	p.click("crash")
-	p.see("crash.1 failed", line, "mesh.publsh", "mean mesh.publish")
+	p.see("crash.1 failed", line, "mesh.dns.ttl", "has an invalid value")
 	p.click("Logs")
 	p.wait("see standard error in the color of other text", `() => {
 		const text = document.querySelector(".log .stderr > span:last-child")

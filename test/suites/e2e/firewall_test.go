@@ -13,10 +13,10 @@ import (
 	"github.com/meshd/meshd/test/support/savedrules"
 )
 
-// strictFirewall drops everything in all directions, apart from HTTP, neighbour discovery and what belongs to a connection.
+// strictFirewall drops everything in all directions, apart from two ports, neighbour discovery and what belongs to a connection.
 const strictFirewall = `table inet strict {
 	chain usual { ct state established,related accept; icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept; }
-	chain incoming { type filter hook input priority 0; policy drop; iif lo accept; tcp dport 80 accept; jump usual; }
+	chain incoming { type filter hook input priority 0; policy drop; iif lo accept; tcp dport { 80, 8080 } accept; jump usual; }
 	chain through { type filter hook forward priority 0; policy drop; jump usual; }
 	chain outgoing { type filter hook output priority 0; policy drop; oif lo accept; jump usual; }
 }`

@@ -57,7 +57,7 @@ func (c *cluster) one(service string) task {
 
 // testPrivileges checks that tasks with devices or all privileges run only where meshd allows it.
 func testPrivileges(t *testing.T, c *cluster) {
-	c.refused(c.docker("node1", "service", "create", "-d", "--label", "mesh.privileged=true", image), "use --container-label")
+	c.refused(c.docker("node1", "service", "create", "-d", "--label", "mesh.privileged=true", image), "--container-label")
 	c.refused(c.docker("node1", "service", "create", "-d", "--container-label", "mesh.privileged=perhaps", image), "neither true nor false")
 	c.refused(c.docker("node1", "service", "create", "-d", "--container-label", "mesh.devices=null", image), "is not HOST-PATH")
 

@@ -98,8 +98,7 @@ func testFullDisk(c *cluster, disk string) {
 	c.create("db", "--mount", "source=data,target=/data", image)
 	c.taskError("global", "no suitable node (disk full on 1 node)")
 	c.taskError("db", "volume data is on node node3, which has no room: disk full")
-	c.doctorSays("node node3 gets no new tasks: disk full",
-		"service options: the driver options of volume scratch have no effect on node1") // from testChangedVolumeOptions
+	c.doctorSays("node node3 gets no new tasks: disk full")
 
 	c.prints(c.docker("node3", "ps"), "stays.1") // the update waits, and the old task serves
 
@@ -117,11 +116,11 @@ func testChangedVolumeOptions(c *cluster) {
 	if r := c.docker("node1", "service", "update", "-d", "options"); r.err != "" {
 		c.t.Errorf("want no warning for unchanged options: %s", r)
 	}
-	c.eventually("the update warns", func() error {
-		if r := c.docker("node1", "service", "update", "-d", "--mount-add", mount+"2m", "options"); r.code != 0 || !strings.Contains(r.err, "no effect on node1") {
+	c.eventually("the node reports the volume", func() error {
+		if r := c.meshctl("node1", "volume", "ls", "--all-nodes"); !strings.Contains(r.out, "scratch") {
 			return fmt.Errorf("%s", r)
 		}
 		return nil
 	})
-	c.running("node1", "options", 1)
+	c.refused(c.docker("node1", "service", "update", "-d", "--mount-add", mount+"2m", "options"), "no effect on node1")
 }

@@ -126,7 +126,8 @@ func (d policyDrill) firstRules() {
 	}
 	d.eventually("the strangers have connected", func() error { return sockets(len(d.workers)) })
 	k, began := d.call("node1").vip("node2").vip("node3").hold(), time.Now()
-	d.mustDocker("node1", "service", "update", "-d", "--label-add", "mesh.allow.from=caller", "--label-add", "mesh.allow.to=none", "web")
+	d.mustDocker("node1", "service", "update", "-d", "--label-add", "mesh.allow.from=caller,outside",
+		"--label-add", "mesh.allow.to=none", "web")
 	d.inForce()
 	if err := sockets(0); err != nil {
 		d.t.Error(err)

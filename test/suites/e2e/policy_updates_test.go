@@ -20,7 +20,7 @@ var policyUpdates = flag.Int("e2e.policy-updates", inLongRun(2, 1), "number of u
 // friend and not the stranger. The prisoner may not call the outside.
 func testUpdatesUnderPolicy(t *testing.T, b ballot) {
 	b.mustDocker("node1", "swarm", "update", "--task-history-limit", strconv.Itoa(*policyUpdates+5)) // keeps the logs
-	b.mustDocker("node1", "service", "update", "--detach", "--label-add", "mesh.allow.from=friend:80", "voting_vote")
+	b.mustDocker("node1", "service", "update", "--detach", "--label-add", "mesh.allow.from=friend:80,outside:80", "voting_vote")
 	b.policy("wait")
 	clients := map[string]struct{ label, target, want string }{
 		"friend":   {"mesh.allow.to=voting_vote:80", "voting_vote", " ok "},

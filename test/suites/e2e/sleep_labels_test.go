@@ -96,7 +96,7 @@ var sleepCases = []sleepCase{
 	{label: "mesh.lb.eject.for=1m/5m"},
 	{label: "mesh.lb.weight=node.hostname:node2=4,*=1"},
 
-	{label: "mesh.allow.from=front:8080"},
+	{label: "mesh.allow.from=front:8080,outside"},
 	{label: "mesh.allow.to=front", flags: "-e SAMPLE_NEEDS=http://front:8080/"},
 	{label: "mesh.policy=deny", ways: "host port"},
 	{label: "mesh.policy=audit"},
@@ -244,12 +244,17 @@ func (k sleepCase) run(c *cluster, name, port string) {
 		c.create(name+"-peer", slices.Concat(common, strings.Fields(k.peer), []string{image})...)
 		defer c.docker("node1", "service", "rm", name+"-peer")
 	}
+	ways := strings.Fields(cmp.Or(k.ways, "host port call"))
+	published := []string{"-p", port + ":8080"}
+	if strings.HasPrefix(k.label, label.HTTP+".") {
+		ways, published = []string{"host"}, nil
+	}
 	flag := "--label"
 	if slices.Contains(k.row().On, label.OnTask) {
 		flag = "--container-label"
 	}
-	args := slices.Concat(strings.Fields("service create -d -q --no-resolve-image --name "+name), common,
-		[]string{"-l", "mesh.idle=1s", "-l", "mesh.http.host=" + name + ".test", "-l", "mesh.http.tls=off", "-p", port + ":8080"},
+	args := slices.Concat(strings.Fields("service create -d -q --no-resolve-image --name "+name), common, published,
+		[]string{"-l", "mesh.idle=1s", "-l", "mesh.http.host=" + name + ".test", "-l", "mesh.http.tls=off"},
 		strings.Fields(k.flags), []string{flag, k.label, image})
 	for i := range args {
 		args[i] = strings.ReplaceAll(args[i], "~", " ")
@@ -262,10 +267,6 @@ func (k sleepCase) run(c *cluster, name, port string) {
 		c.t.Fatal(created)
 	}
 	defer c.docker("node1", "service", "rm", name)
-	ways := strings.Fields(cmp.Or(k.ways, "host port call"))
-	if strings.HasPrefix(k.label, label.HTTP+".") {
-		ways = []string{"host"}
-	}
 	var first []string
 	for _, way := range ways {
 		if c.asleep(name); strings.Contains(k.peer, label.Idle) {

@@ -38,7 +38,7 @@ test/suites/hosts/machines.sh up "$lab" 3
 for i in 1 2 3; do
 	cp "$1" "build/hosts/$lab/$i/root/root/meshd.deb"
 	m "$i" docker load -q <build/sample.tar >/dev/null
-	m "$i" sh -c 'for p in 2377/tcp 7946 4789/udp; do ufw allow $p; done; ufw --force enable; dpkg -i /root/meshd.deb; echo "{}" >/etc/docker/daemon.json; systemctl restart docker' >/dev/null
+	m "$i" sh -c 'for p in 2377/tcp 7946 4789/udp 8080/tcp; do ufw allow $p; done; ufw --force enable; dpkg -i /root/meshd.deb; echo "{}" >/etc/docker/daemon.json; systemctl restart docker' >/dev/null
 done
 m 1 docker swarm init --advertise-addr 10.0.0.1 >/dev/null
 token=$(m 1 docker swarm join-token -q worker)

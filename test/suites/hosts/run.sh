@@ -82,6 +82,20 @@ turn_on() {
 	done
 }
 
+# admit_port checks that the firewalls block the published port, and opens it with the command that a deploy prints.
+admit_port() {
+	local i command
+	m 1 meshctl service update -d --publish-rm 8080 web >/dev/null
+	command=$(m 1 meshctl service update -d --publish-add 8080:8080 web 2>&1 | sed -n 's/.* the firewall of m1, m2 .* as root: //p')
+	[ -n "$command" ] || { echo "the deploy names no command"; return 1; }
+	for i in 1 2; do
+		! connects "10.91.0.$i" 8080 || { echo "m$i: the port is open without a rule"; return 1; }
+		m "$i" sh -ec "$command" || return
+		echo "$command" >>"build/hosts/$lab/$i/root/etc/condition"
+	done
+	[ "$1" != nftables ] || reload[nftables]+="; $command"
+}
+
 is_early() { [[ " $early " == *" $1 "* ]]; }
 
 # translate makes the router translate 203.0.113.I to the address of machine I and back, but not for that machine itself.
@@ -228,6 +242,7 @@ row() {
 	set_up "$1"
 	printf '| %s |' "$1"
 	is_early "$1" || turn_on "$1"
+	[[ " $firewalls " != *" $1 "* ]] || admit_port "$1" >/dev/null || { echo "$1: a published port does not obey the firewall" >&2; failed=1; }
 	check "$1"
 	quiet shares_image || failures+="  an image without a registry"$'\n'
 	verdict "$1" "turned on"

@@ -69,20 +69,15 @@ check "it cannot join unless the manager allows it" names_the_remedy ${line#mesh
 follow 1 docs/install.md#without-ssh
 # shellcheck disable=SC2086 # words
 check "run the line that init printed there" m 3 $line --yes --docker-socket=false
-check "create a service" m 1 meshctl service create -d -q --no-resolve-image --name web --mode global -p 8080:8080 meshd/sample:latest
+check "a new service names the rule that its port lacks" mentions 'ufw allow 8080/tcp' \
+	m 1 meshctl service create -q --no-resolve-image --name web --mode global -p 8080:8080 meshd/sample:latest
+check "the published port is closed" closed 2
+for i in 1 2 3; do follow "$i" docs/publishing.md#firewalls; done
+m 4 ufw allow 8080/tcp >/dev/null
 for i in 1 2 3; do check "it responds at machine $i" within answers "$i"; done
 echo "      $((SECONDS - began)) s from the package to responses from three nodes"
 check "only nodes reach the ports between nodes" closed_to_strangers
 check "a second setup changes nothing" unchanged
-
-follow 2 docs/publishing.md#firewalls
-check "the published port is closed there" closed 2
-m 2 ufw delete deny 8080/tcp >/dev/null
-check "it is open again" within answers 2
-follow 2 docs/publishing.md#firewalls-2
-check "the published port is closed there" closed 2
-m 2 iptables -D INPUT -p tcp --dport 8080 ! -s 192.0.2.0/24 -j DROP
-check "it is open again" within answers 2
 
 newer_package "$1" "build/hosts/$lab/1/root/root/meshd.deb"
 follow 1 docs/upgrades.md#if-ssh-cannot-reach-a-node

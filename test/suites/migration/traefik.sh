@@ -68,7 +68,7 @@ for dir in /lib /lib64; do [ ! -d $dir ] || libraries+=(--mount "type=bind,sourc
 acme=--certificatesresolvers.ca.acme
 create --name traefik --replicas 0 --constraint node.role==manager --user 0 --publish "mode=$mode,published=80,target=80" --publish "mode=$mode,published=443,target=443" \
 	--mount "type=bind,source=$traefik,target=/traefik,readonly" --mount "type=bind,source=$work,target=/data" "${libraries[@]}" \
-	--mount type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock --env LEGO_CA_CERTIFICATES=/data/ca.pem --no-healthcheck --entrypoint /traefik meshd/sample:latest \
+	--mount type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock,readonly --env LEGO_CA_CERTIFICATES=/data/ca.pem --no-healthcheck --entrypoint /traefik meshd/sample:latest \
 	--global.checknewversion=false --entrypoints.web.address=:80 --entrypoints.secure.address=:443 \
 	--providers.swarm.network=front --providers.swarm.exposedbydefault=false --providers.swarm.refreshseconds=2 \
 	"$acme.caserver=https://$client:14000/dir" "$acme.email=admin@example.com" "$acme.storage=/data/acme.json" "$acme.httpchallenge.entrypoint=web" "$acme.httpchallenge.delay=3s"

@@ -38,6 +38,9 @@ func inChain(name, table, chain string, t traits, rules ...string) setting {
 
 const established = "-m conntrack --ctstate ESTABLISHED,RELATED"
 
+// admitted begins a loop over the rules of a firewall that drops by default.
+const admitted = `for rule in "-i lo" "` + established + `" "-p $icmp" "-p tcp --dport 6000:6299" "-p udp --dport 6000:6299"; do `
+
 func hostSettings() []setting {
 	denies := traits{denies: true}
 	return []setting{
@@ -58,9 +61,9 @@ func hostSettings() []setting {
 			undo: "$iptables -D DOCKER-USER -p udp -m multiport --dports 6000:6299 -j f2b; $iptables -F f2b; $iptables -X f2b",
 		},
 		{
-			name: "a firewall that drops by default",
-			do:   `for rule in "-i lo" "` + established + `" "-p $icmp"; do $iptables -A INPUT $rule -j ACCEPT; done; $iptables -P INPUT DROP`,
-			undo: `$iptables -P INPUT ACCEPT; for rule in "-i lo" "` + established + `" "-p $icmp"; do $iptables -D INPUT $rule -j ACCEPT; done`,
+			name: "a firewall that drops by default, and admits the published ports",
+			do:   admitted + `$iptables -A INPUT $rule -j ACCEPT; done; $iptables -P INPUT DROP`,
+			undo: `$iptables -P INPUT ACCEPT; ` + admitted + `$iptables -D INPUT $rule -j ACCEPT; done`,
 		},
 		inChain("a firewall that admits new flows of one client", "", "INPUT", traits{}, established+" -j ACCEPT",
 			"-s $client -m conntrack --ctstate NEW -j ACCEPT", "-i eth0 -p udp --dport 6000:6299 -j DROP"),

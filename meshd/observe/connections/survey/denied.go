@@ -2,12 +2,15 @@ package survey
 
 import (
 	"context"
+	"net/netip"
 	"net/url"
 	"slices"
 	"time"
 
 	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -25,7 +28,20 @@ func Denied(ctx context.Context, c Cluster, service string) report.Denials {
 	var l denialList
 	questions := toAll(c, deniedPath+"?service="+url.QueryEscape(service))
 	gaps := ask(ctx, c, questions, time.Now().Add(-connections.DeniedAge), func(n *store.Node, r connections.Report) { l.add(n.Hostname(), r) })
-	return l.result(gaps)
+	return withLabels(c, l.result(gaps))
+}
+
+// withLabels tells how services get to the metadata services that were refused to them.
+func withLabels(c Cluster, all report.Denials) report.Denials {
+	c.Store().View(func(v *store.View) {
+		for i, d := range all.Denials {
+			to, err := netip.ParseAddr(d.To)
+			if s := v.ServiceByName(d.From); s != nil && err == nil && d.Reason == string(connections.ByMetadata) {
+				all.Denials[i].Reason += "; allow it with the label " + label.AllowTo + "=" + netpolicy.Service(s).Policy(v).To.With(to)
+			}
+		}
+	})
+	return all
 }
 
 // DeniedHere is like Denied for a worker, which has only its own report.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
@@ -22,28 +24,37 @@ const (
 )
 
 // RefusedTo returns the connections that were refused to the service of a task during the task's life. The record does not tell the
-// tasks of a service apart. In a cluster without network policy, no node is asked.
+// tasks of a service apart. In a cluster without network policy, at most the task's node is asked.
 func RefusedTo(ctx context.Context, c Cluster, t *store.Task) report.Denials {
 	source := policy.Peer{Kind: policy.Service}
+	var everywhere bool
 	c.Store().View(func(v *store.View) {
-		if s := v.Service(t.ServiceID); s != nil && t.Status.ContainerStatus != nil && usesPolicy(v) {
+		s := v.Service(t.ServiceID)
+		if s == nil || t.Status.ContainerStatus == nil {
+			return
+		}
+		everywhere = usesPolicy(v)
+		if everywhere || netpolicy.RestrictsMetadata(v) {
 			source.Name = s.Spec.Name
 		}
 	})
 	if source.Name == "" {
 		return report.Denials{}
 	}
+	questions := slices.DeleteFunc(toAll(c, deniedPath+"?service="+url.QueryEscape(source.Name)), func(q question) bool {
+		return !everywhere && (q.node.ID != t.NodeID || q.node.Status.State != swarm.NodeStateReady)
+	})
 	ctx, cancel := context.WithTimeout(ctx, taskTimeout)
 	defer cancel()
 	var l denialList
 	began := t.CreatedAt.Add(-clockSlack)
-	gaps := ask(ctx, c, toAll(c, deniedPath+"?service="+url.QueryEscape(source.Name)), began, func(n *store.Node, r connections.Report) {
+	gaps := ask(ctx, c, questions, began, func(n *store.Node, r connections.Report) {
 		r.Entries = slices.DeleteFunc(r.Entries, func(e connections.Entry) bool {
 			return !e.Refused || e.From != source || e.Last.Before(began) || tasklife.Ended(t) && e.First.After(t.Status.Timestamp.Add(clockSlack))
 		})
 		l.add(n.Hostname(), r)
 	})
-	return l.result(gaps)
+	return withLabels(c, l.result(gaps))
 }
 
 // usesPolicy also counts the rules of a version that is held or was rolled back.

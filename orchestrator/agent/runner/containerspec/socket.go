@@ -50,6 +50,16 @@ func ReplaceEngineSocket(t agent.Task, h *container.HostConfig, engine, api stri
 	return addSocketGroup(t.Task.Spec.ContainerSpec.User, h, engine, source)
 }
 
+// ReplaceReadOnlySocket replaces the read-only mounts of the API's socket with the socket that only reads.
+func ReplaceReadOnlySocket(h *container.HostConfig, reader string) {
+	h.Mounts = slices.Clone(h.Mounts)
+	for i, m := range h.Mounts {
+		if placement.IsReadOnlySocket(m) {
+			h.Mounts[i].Source = reader
+		}
+	}
+}
+
 // LimitEngineSocket replaces the engine's socket in a task's mounts, under any name, with the socket for viewers. It returns an error if
 // another mount leads to the engine's socket, to meshd's, or to those of other stacks.
 func LimitEngineSocket(h *container.HostConfig, engine, api, viewer string) error {

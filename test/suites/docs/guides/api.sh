@@ -1,16 +1,18 @@
 # shellcheck shell=bash
 # test/suites/hosts/packages.sh runs the blocks for TCP.
 
-# has_socket OPERATOR compares the task's socket with that of its node.
-has_socket() {
-	local node inside
-	node=$(docker service ps --filter desired-state=running --format '{{.Node}}' tools_watcher) &&
-		inside=$(meshctl service exec tools_watcher stat -c %d:%i /var/run/docker.sock) &&
-		test "$inside" "$1" "$(stat -L -c %d:%i "/run/meshd/$MESHD_LAB/$node/meshd.sock")"
+socket_of_task() { meshctl service exec tools_watcher stat -c %d:%i /var/run/docker.sock; }
+
+# has_other_socket SOCKET... checks that the task has none of these.
+has_other_socket() {
+	local inside
+	inside=$(socket_of_task) && [[ " $* " != *" $inside "* ]]
 }
 
 follow the-api
 follow in-containers
-check "the task has meshd's socket" within has_socket =
+full=$(stat -L -c %d:%i "/run/meshd/$MESHD_LAB"/*/meshd.sock "/run/meshd/$MESHD_LAB"/*/docker.sock | xargs)
+check "the task has no socket with full access" within has_other_socket "$full"
+read_only=$(socket_of_task)
 follow in-containers-2
-check "the task has another socket" within has_socket !=
+check "the viewer has another socket" within has_other_socket "$full" "$read_only"

@@ -7,11 +7,11 @@ logs_name_the_file() { grep -F /etc/worker.conf <<<"$(docker service logs shop_w
 
 serves the-dashboard
 docker service create --detach --name shop_web --mount source=shop_uploads,target=/uploads \
-	--label mesh.http.host=shop.example.com --label mesh.publsh=lo registry.example.com/shop/web:1.0 &>/dev/null
+	--label mesh.http.host=shop.example.com --label mesh.dns.ttl=soon registry.example.com/shop/web:1.0 &>/dev/null
 docker service create --detach --name shop_worker busybox cat /etc/worker.conf >/dev/null
 check "the crash is a problem" within shows mesh/dashboard/live 'exits with code 1'
 check "the logs name the file" within logs_name_the_file
-check "the label's spelling is suggested" within shows mesh/dashboard/live 'mean mesh.publish'
+check "the invalid label is named" within shows mesh/dashboard/live 'write it like mesh.dns.ttl'
 check "the route is listed" within shows mesh/http shop.example.com
 check "the volume is listed" within shows mesh/volumes shop_uploads
 
