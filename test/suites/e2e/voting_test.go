@@ -29,6 +29,7 @@ func TestVoting(t *testing.T) {
 		run  func(*testing.T, *registry)
 	}{
 		{"digests", testDigests},
+		{"logins of compose", testComposeLogins},
 		{"tags", testTags},
 		{"refused", testRefused},
 		{"registry away", testRegistryAway},
