@@ -140,7 +140,9 @@ func testMetadata(c *cluster) {
 			}
 		}
 		pid := fmt.Sprint(c.pid(tk))
-		get := func(url string) result { return c.on(node, "nsenter", "-t", pid, "-n", c.bin+"/sample", "get", "-timeout", "2s", url) }
+		get := func(url string) result {
+			return c.on(node, "nsenter", "-t", pid, "-n", c.bin+"/sample", "get", "-timeout", "2s", url)
+		}
 		c.eventually("the task reaches the client", func() error { return errors.Join(failure(get(web)), failure(get(dns))) })
 		send(syscall.SIGSTOP) // it would repair the rules
 		c.on(node, "nft", "add", "element", "ip", "meshd_metadata", "services", "{ "+server+" }")
