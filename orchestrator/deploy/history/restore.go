@@ -123,8 +123,8 @@ func restoreService(tx *store.Tx, to *store.Deploy, name string, admit deploy.Ad
 	return ch.Update(tx, old, admit, time.Now().UTC())
 }
 
-// keptVolume matches the names that "meshctl compose" gives anonymous volumes.
-var keptVolume = regexp.MustCompile(`\..*[0-9a-f]{8}-\{\{.Task.Slot}}$`)
+// keptVolume matches the names that "meshctl compose" gives anonymous volumes, and those that it takes over from a stack.
+var keptVolume = regexp.MustCompile(`\..*[0-9a-f]{8}-\{\{.Task.Slot}}$|\.\{\{.Task.Slot}}\.at\.`)
 
 // keepAdopted gives a version from before Compose's rules the volumes that now have the data of its anonymous ones, and their host name.
 func keepAdopted(earlier *swarm.ContainerSpec, now *swarm.ServiceSpec) *swarm.ContainerSpec {

@@ -25,6 +25,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
 // lastTasks returns the newest task of each replica that has run, by slot as templates have it.
@@ -142,7 +143,9 @@ func (d *projectDeploy) adopt(ctx context.Context, p *types.Project, name string
 		if err := ask(ctx, d.cli, project.CallAdopt, a, &adopted); err != nil {
 			return fmt.Errorf("cannot keep the data that service %s has in %s on node %s: %w", name, gained[0].Target, d.hostname(t.NodeID), err)
 		}
-		found = found || len(adopted) > 0
+		// A volume that the cluster keeps needs no adoption, but a program may have filed its data there under the task's host name.
+		_, lasts := kept.Parse(a.Volumes[path.Clean(gained[0].Target)])
+		found = found || len(adopted) > 0 || lasts && old.TaskTemplate.ContainerSpec.Hostname == ""
 	}
 	if !found || label.IsOn(old.Labels[label.Once]) {
 		return err
