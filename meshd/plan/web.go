@@ -133,7 +133,8 @@ func ipv4(addrs []netip.Addr) netip.Addr {
 func httpPorts(routed []uint16, published []swarm.PortConfig, exposed []uint16) []uint16 {
 	out := slices.Clone(routed)
 	if len(out) > 0 && out[0] == 0 { // a route specifies no port
-		if out = out[1:]; DefaultPort(published, exposed) != 0 {
+		out = out[1:]
+		if DefaultPort(published, exposed) != 0 {
 			out = append(out, DefaultPort(published, exposed))
 		}
 	}

@@ -65,7 +65,8 @@ type watcher struct {
 func (w *worker) look(ctx context.Context, running bool) (news bool, again time.Duration, err error) {
 	t, began := w.assignment(), time.Now()
 	t.Watch = cmp.Or(t.Watch, w.data.rules)
-	if w.data.rules = t.Watch; !t.Watch.Volumes {
+	w.data.rules = t.Watch
+	if !t.Watch.Volumes {
 		return false, 0, nil
 	}
 	if w.data.container != w.container.ID {
@@ -100,7 +101,8 @@ func (w *worker) noteFindings(ctx context.Context, found Findings) bool {
 		if _, known := marks[name]; known {
 			continue
 		}
-		if marks[name] = ""; w.agent.cfg.Volumes != nil {
+		marks[name] = ""
+		if w.agent.cfg.Volumes != nil {
 			marks[name] = w.agent.cfg.Volumes.Mark(ctx, name)
 		}
 		tick.Wake(w.agent.inventory.due)

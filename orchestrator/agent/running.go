@@ -25,7 +25,8 @@ func (w *worker) awaitExit(ctx context.Context) (exit Exit, err error) {
 	}()
 	var retry, look <-chan time.Time
 	for attempt, due := 1, true; ; {
-		if look = w.keepLooking(ctx); due {
+		look = w.keepLooking(ctx)
+		if due {
 			retry = nil
 			if judged := w.reviewSleep(ctx); !w.reload(ctx) || !judged {
 				retry = time.After(w.agent.cfg.Backoff.Delay(attempt))

@@ -32,7 +32,8 @@ type secrets [][]byte
 
 // sensitive reports whether the value of a field is that of a variable, contains the data of a secret, or seems to contain a password.
 func (s secrets) sensitive(name, value string) bool {
-	if value != "" && strings.HasPrefix(name, "Env.") || strings.HasSuffix(name, label.PreStart) && redact.Label(label.PreStart, value) != value {
+	ofHook := strings.HasSuffix(name, label.PreStart) && redact.Label(label.PreStart, value) != value
+	if value != "" && strings.HasPrefix(name, "Env.") || ofHook {
 		return true
 	}
 	text := []byte(value)

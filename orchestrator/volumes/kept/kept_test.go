@@ -15,7 +15,8 @@ func TestNamesSayAllAboutTheirMounts(t *testing.T) {
 		for range rng.IntN(12) {
 			target += string(signs[rng.IntN(len(signs))])
 		}
-		if target = path.Clean(target); target == "/" {
+		target = path.Clean(target)
+		if target == "/" {
 			continue
 		}
 		want := Volume{Service: "shop_db", Slot: "12", Key: KeyOf(target)}

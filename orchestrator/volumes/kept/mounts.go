@@ -12,7 +12,8 @@ import (
 // Targets returns the paths at which a container would get anonymous volumes that can be kept, sorted. declared are the image's.
 func Targets(declared map[string]struct{}, mounts []mount.Mount) (targets []string) {
 	for p := range declared {
-		if p = path.Join("/", p); indexOf(mounts, p) < 0 && !Scratch(p) {
+		p = path.Join("/", p)
+		if indexOf(mounts, p) < 0 && !Scratch(p) {
 			targets = append(targets, p)
 		}
 	}
@@ -31,7 +32,8 @@ func Mount(mounts []mount.Mount, name, target string, labels map[string]string) 
 	if i >= 0 && !Replaces(mounts[i]) {
 		return mounts
 	}
-	if mounts = slices.Clone(mounts); i < 0 {
+	mounts = slices.Clone(mounts)
+	if i < 0 {
 		i, mounts = len(mounts), append(mounts, mount.Mount{Type: mount.TypeVolume, Target: target})
 	}
 	options := *cmp.Or(mounts[i].VolumeOptions, &mount.VolumeOptions{})

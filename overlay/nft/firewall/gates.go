@@ -54,7 +54,8 @@ func (s step) withPorts(ports []policy.Ports) step {
 func (r ruleset) gates(bases map[string]baseChain, at func(chain string) Opening) (out []Gate) {
 	for name, base := range bases {
 		closed := map[string]int{}
-		if r.defaults(name, base.drops, closed); base.passes != PassesMarked || len(closed) == 0 {
+		r.defaults(name, base.drops, closed)
+		if base.passes != PassesMarked || len(closed) == 0 {
 			continue
 		}
 		g, own, others := Gate{Opening: at(name)}, map[string]bool{}, map[string]bool{}

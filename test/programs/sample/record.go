@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// record is a database in the smallest form. It reads the records in a file, and adds one: at its "start", "later", at its "stop", or "never".
+// record is the smallest of databases. It reads the records in a file, and adds one: at its "start", "later", at its "stop", or "never".
 // With "locked", it does so at its start, and holds a lock until SIGTERM. It appends what it does to a journal, as $TASK.
 func record(ctx context.Context, args []string) error {
 	if len(args) != 3 {

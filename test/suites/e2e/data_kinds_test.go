@@ -98,7 +98,8 @@ func (s *subject) options() (options, driver map[string]string) {
 	options, driver = map[string]string{}, map[string]string{}
 	for option := range strings.SplitSeq(s.mount, ",") {
 		key, value, _ := strings.Cut(option, "=")
-		if options[key] = value; key == "volume-opt" {
+		options[key] = value
+		if key == "volume-opt" {
 			key, value, _ = strings.Cut(value, "=")
 			driver[key] = value
 		}
@@ -114,7 +115,8 @@ func (r *dataRun) composeFile(subjects []*subject) string {
 		if options, driver := s.options(); s.mount != "" {
 			m := map[string]any{"type": options["type"], "target": options["target"]}
 			if source := options["source"]; source != "" {
-				if m["source"] = source; options["type"] == "volume" {
+				m["source"] = source
+				if options["type"] == "volume" {
 					volumes[source] = map[string]any{"name": source, "driver_opts": driver}
 				}
 			}

@@ -29,7 +29,7 @@ var (
 const seedsInLab = 25
 
 // TestData deploys generated services with every kind of storage through each client, without a label of meshd. It then updates and scales
-// them, and drains, cuts off, crashes and reboots nodes. The tasks keep a journal outside of the cluster, which shows whether each has found
+// them, and drains, cuts off, crashes and reboots nodes. The tasks keep a journal outside the cluster, which shows whether each has found
 // the records of its predecessors.
 func TestData(t *testing.T) {
 	requireMachine(t)
@@ -222,7 +222,8 @@ func (r *dataRun) settle(what string, full func(*subject) bool, away ...string) 
 				want = 3 - len(away)
 			}
 			if got != want && (full(s) || got+waiting[s.fullName()] == 0) {
-				err = errors.Join(err, fmt.Errorf("%d of %d tasks of %s run, and %d wait with a reason", got, want, s.fullName(), waiting[s.fullName()]))
+				err = errors.Join(err, fmt.Errorf("%d of %d tasks of %s run, and %d wait with a reason",
+					got, want, s.fullName(), waiting[s.fullName()]))
 			}
 		}
 		if err != nil || newest != last {
@@ -276,7 +277,8 @@ func (r *dataRun) checkJournal(s *subject, step dataStep) {
 				continue
 			}
 			allowed := step.failsOver && s.promise == slotRecords && s.mustMove()
-			if acknowledged[slot] = numbers; i >= r.read[s] && !allowed {
+			acknowledged[slot] = numbers
+			if i >= r.read[s] && !allowed {
 				r.t.Errorf("seed %d, %s: task %s of %s lacks %d records on %s:\n%s", s.seed, step.name, task, s.fullName(), len(missing), node, text)
 			}
 		}

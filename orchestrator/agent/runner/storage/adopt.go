@@ -65,7 +65,8 @@ func (st *Store) adopt(ctx context.Context, m container.MountPoint, name string,
 	v, err := st.InspectVolume(ctx, name)
 	switch {
 	case errdefs.IsNotFound(err):
-		if err = st.CreateVolume(ctx, name, disk.Spec{Labels: labels}); err == nil {
+		err = st.CreateVolume(ctx, name, disk.Spec{Labels: labels})
+		if err == nil {
 			v, err = st.InspectVolume(ctx, name)
 		}
 	case err == nil && HasData(v.Mountpoint) && !onTrial(v):

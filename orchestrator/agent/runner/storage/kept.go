@@ -153,7 +153,8 @@ func (st *Store) RemoveUnused(ctx context.Context, name string) {
 	if err == nil && len(users) == 0 {
 		_, err = st.Engine.API().VolumeRemove(ctx, name, client.VolumeRemoveOptions{})
 	}
-	if err = cmp.Or(ctx.Err(), err); err != nil && !errdefs.IsNotFound(err) && !errdefs.IsConflict(err) {
+	err = cmp.Or(ctx.Err(), err)
+	if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsConflict(err) {
 		st.Log.Warn("cannot remove a volume that is no longer needed", "volume", name, "error", err)
 	}
 }

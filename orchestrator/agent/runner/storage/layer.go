@@ -42,7 +42,8 @@ func (st *Store) Inherit(ctx context.Context, id string, from []string) error {
 // giverAmong returns the first container that has run or inherited, with its layer. That is "" if there is none.
 func (st *Store) giverAmong(ctx context.Context, ids []string) (c container.InspectResponse, layer string, err error) {
 	for _, id := range ids {
-		if c, err = st.inspect(ctx, id); errdefs.IsNotFound(err) {
+		c, err = st.inspect(ctx, id)
+		if errdefs.IsNotFound(err) {
 			continue
 		} else if err == nil {
 			layer, err = st.layerOf(ctx, c)

@@ -59,7 +59,8 @@ func (w *lockWatch) look(ctx context.Context, st *Store) (found *agent.Database,
 		if targets[device] == "" || pid > 0 && containerOf(pid) != w.container {
 			continue
 		}
-		if w.flocks[f[5]] = true; f[1] != "FLOCK" || before[f[5]] {
+		w.flocks[f[5]] = true
+		if f[1] != "FLOCK" || before[f[5]] {
 			d := *w.mounts
 			d.Server = database.Server{Command: d.Command, Name: database.Locker, Dir: targets[device]}
 			return &d, false, nil
