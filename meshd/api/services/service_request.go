@@ -89,7 +89,17 @@ func addedPorts(s *store.Service) []policy.Ports {
 	if s.PreviousSpec != nil && slices.Equal(asked(s.PreviousSpec), asked(&s.Spec)) {
 		return nil
 	}
-	return plan.OutsidePorts(s.Spec.Labels, s.PossiblePorts())
+	ports := slices.Clone(cmp.Or(s.Spec.EndpointSpec, &swarm.EndpointSpec{}).Ports)
+	for i, p := range ports {
+		if p.PublishedPort != 0 {
+			continue
+		}
+		chosen := func(o swarm.PortConfig) bool { return o.TargetPort == p.TargetPort && o.Protocol == p.Protocol }
+		if j := slices.IndexFunc(s.Endpoint.Ports, chosen); j >= 0 {
+			ports[i] = s.Endpoint.Ports[j]
+		}
+	}
+	return plan.OutsidePorts(s.Spec.Labels, ports)
 }
 
 // serviceBody decodes a service's spec. Old clients send the networks outside of the task template.

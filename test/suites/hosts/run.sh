@@ -89,7 +89,7 @@ admit_port() {
 	command=$(m 1 meshctl service update -d --publish-add 8080:8080 web 2>&1 | sed -n 's/.* the firewall of m1, m2 .* as root: //p')
 	[ -n "$command" ] || { echo "the deploy names no command"; return 1; }
 	for i in 1 2; do
-		! connects "10.91.0.$i" 8080 || { echo "m$i: the port is open without a rule"; return 1; }
+		! connects "10.91.0.$i" 8080 2>/dev/null || { echo "m$i: the port is open without a rule"; return 1; }
 		m "$i" sh -ec "$command" || return
 		echo "$command" >>"build/hosts/$lab/$i/root/etc/condition"
 	done

@@ -79,7 +79,10 @@ func (m *manager) respond(path string, body keys) any {
 		}
 		return list
 	case m.objects[path] != nil, kind == "networks" && !strings.HasPrefix(name, "shop_"): // external networks exist
-		return keys{"ID": name, "Name": name, "Scope": "swarm", "Spec": m.objects[path], "Labels": m.objects[path]["Labels"]}
+		o := m.objects[path]
+		return keys{
+			"ID": name, "Name": name, "Scope": "swarm", "Spec": o, "Labels": o["Labels"], "Options": o["Options"], "Internal": o["Internal"],
+		}
 	}
 	return nil
 }
