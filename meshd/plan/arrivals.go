@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -55,7 +56,7 @@ func visitorPorts(in Input, ingress protocol.Network, nodes []netip.Addr) (all [
 	known := local{PublishOn: in.PublishOn, Interfaces: slices.Concat(in.Interfaces, in.Floating, []Interface{{Addrs: nodes}})}
 	for _, s := range ingress.Services {
 		for _, p := range s.Ports {
-			port := policy.Port(policy.Protocol(protocolOf(p)), uint16(p.PublishedPort))
+			port := policy.Port(publish.Protocol(p), uint16(p.PublishedPort))
 			addrs, everywhere := publishAddrs(known, s.Labels, p.PublishedPort)
 			if everywhere {
 				all = append(all, port)

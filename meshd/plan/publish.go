@@ -99,12 +99,7 @@ func selectAddrs(in local, list string) (addrs []netip.Addr) {
 	return addrs
 }
 
-func protocolOf(p swarm.PortConfig) ipvs.Protocol {
-	if p.Protocol == "udp" {
-		return ipvs.UDP
-	}
-	return ipvs.TCP
-}
+func protocolOf(p swarm.PortConfig) ipvs.Protocol { return ipvs.Protocol(publish.Protocol(p)) }
 
 // publishedTargets returns the ports of this node's tasks that published ports lead to. It includes ports that this node
 // publishes on none of its own addresses, and starting tasks: other nodes may learn first that a task serves.

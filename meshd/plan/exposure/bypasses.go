@@ -50,7 +50,10 @@ func Bypasses(v *store.View, spec *swarm.ServiceSpec) (out []Bypass) {
 		s.from = p.From
 	}
 	for _, p := range s.Ports {
-		if b := s.throughPort(p); b.at != nil && len(out) < maxBypasses {
+		if len(out) == maxBypasses {
+			return out
+		}
+		if b := s.throughPort(p); b.at != nil {
 			out = append(out, b)
 		}
 	}
