@@ -104,9 +104,9 @@ func (w *world) inbound(r *rand.Rand, v6 int) testCase {
 		h := map[string]host{"the client": w.client, "the node": w.nodes[0], "a container": w.neighbour}[from]
 		if s.name == w.subjects[0].name && from == "the client" && w.scene.knowsClient {
 			// After a REDIRECT, Docker's proxy would hide the client from the container's rules.
-			return c.run(h, 0, netip.AddrPortFrom(to, s.base+port), patience)
+			return c.run(h, newClientPort(), netip.AddrPortFrom(to, s.base+port), patience)
 		}
-		return c.run(h, 0, netip.AddrPortFrom(to, s.base+offset), patience)
+		return c.run(h, newClientPort(), netip.AddrPortFrom(to, s.base+offset), patience)
 	}
 	return tc
 }

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -121,6 +122,16 @@ func (c call) String() string {
 		return fmt.Sprintf("TCP, %d and %d bytes", c.size, c.response)
 	}
 	return fmt.Sprintf("UDP, %d and %d bytes, IP_MTU_DISCOVER %d, unconnected %t", c.size, c.response, c.discovery, c.unconnected)
+}
+
+// lastClientPort counts the ports that newClientPort has returned.
+var lastClientPort atomic.Uint32
+
+// newClientPort returns each of Linux's ephemeral ports in turn. The kernel chooses them at random, and a firewall passes the datagrams
+// from a port of an earlier scene as those of an established flow.
+func newClientPort() uint16 {
+	const first, count = 32768, 28000
+	return uint16(first + lastClientPort.Add(1)%count)
 }
 
 // dial opens the socket. It has the port own if that is free.

@@ -132,7 +132,7 @@ func (w *world) knownCallers() (all []testCase) {
 	for _, addr := range w.nodes[0].addrs {
 		conns := map[string]net.Conn{}
 		for _, s := range w.subjects {
-			conn, err := c.dial(w.client, 0, netip.AddrPortFrom(addr, s.base+onAll), briefly)
+			conn, err := c.dial(w.client, newClientPort(), netip.AddrPortFrom(addr, s.base+onAll), briefly)
 			must(w.t, err)
 			w.t.Cleanup(func() { conn.Close() })
 			conns[s.name] = conn
@@ -168,7 +168,7 @@ func (w *world) firstCalls() (cases []testCase) {
 					kind: "the first connection", details: fmt.Sprint(from.addrs[v6], " to ", addr, ", ", c),
 					denied: w.scene.denies && from == w.client,
 					run: func(s subject, patience time.Duration) outcome {
-						return c.run(from, 0, netip.AddrPortFrom(addr, s.base+onAll), min(patience, time.Second))
+						return c.run(from, newClientPort(), netip.AddrPortFrom(addr, s.base+onAll), min(patience, time.Second))
 					},
 				})
 			}

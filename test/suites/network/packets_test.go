@@ -35,7 +35,7 @@ func (c crafted) String() string {
 func (c crafted) fragments() int { return (8 + c.size + c.piece - 1) / c.piece }
 
 func (c crafted) run(h host, to netip.AddrPort, patience time.Duration) outcome {
-	conn, err := call{udp: true}.dial(h, 0, to, patience)
+	conn, err := call{udp: true}.dial(h, newClientPort(), to, patience)
 	if err != nil {
 		return failed(err)
 	}
