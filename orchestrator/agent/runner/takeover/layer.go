@@ -6,7 +6,6 @@ import (
 	"path"
 	"slices"
 
-	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
@@ -38,11 +37,11 @@ func (h *Host) remove(ctx context.Context, c container.InspectResponse) (err err
 	return nil
 }
 
-// saveFiles makes an image of a container. With containerd's image store, a commit finds nothing if the container's image is gone.
+// saveFiles makes an image of a container. With containerd's image store, a commit fails if the container's image is gone, and
+// sometimes if another image is removed at the same time.
 func (h *Host) saveFiles(ctx context.Context, id, image string) error {
-	_, err := h.Engine.API().ContainerCommit(ctx, id, client.ContainerCommitOptions{Reference: image})
-	if !errdefs.IsNotFound(err) {
-		return err
+	if _, err := h.Engine.API().ContainerCommit(ctx, id, client.ContainerCommitOptions{Reference: image}); err == nil {
+		return nil
 	}
 	files, err := h.Engine.API().ContainerExport(ctx, id, client.ContainerExportOptions{})
 	if err != nil {
