@@ -76,7 +76,7 @@ func (p *dataPlane) open(_ context.Context, cfg dataPlaneConfig) (err error) {
 		Resolver: p.resolver, Lookups: p.resolver.Lookups, Web: cfg.web.routes,
 		Resetter:  &reset.Resetter{Namespace: p.Overlay.Namespace, Flows: p.Balancer.FlowsFunc, Logger: cfg.Logger},
 		PublishOn: cfg.PublishOn, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger,
-		Gates: gates, Admits: p.Path.Admit, RecordMetadata: p.connections.Metadata,
+		Gates: gates, Admits: p.Path.Admit, RecordMetadata: p.connections.Metadata, WireGuard: p.Overlay,
 	})
 	return nil
 }
@@ -93,7 +93,8 @@ func (p *dataPlane) openKernel(cfg Config) error {
 	}
 	kernel, err := dataplane.OpenKernel(dataplane.KernelConfig{
 		Overlay: overlay.Config{
-			Driver: overlay.Driver(cfg.Datapath), KeyFile: cfg.keyFile(), WireGuardPort: cfg.WireGuardPort, VXLANPort: cfg.ports().DataPath,
+			Driver: overlay.Driver(cfg.Datapath), KeyFile: cfg.keyFile(),
+			WireGuardPort: cfg.WireGuardPort, VXLANPort: cfg.ports().DataPath,
 			Direct: cfg.DirectRouting, KeepFirewall: cfg.KeepFirewall, RunDir: cfg.RunDir, Logger: cfg.Logger,
 		},
 		Balancer: dataplane.BalancerConfig{

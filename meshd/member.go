@@ -49,6 +49,7 @@ func (m *clusterMember) open(ctx context.Context, cfg memberConfig) error {
 			Dir: node.Dir(cfg.StateDir), HardwareID: machine.HardwareID(), Guard: guard.New(cfg.fenceDir()),
 			Engine: tasks.runner, Credentials: tasks.credentials, Volumes: tasks.disk, Peers: tasks.peerHandler(),
 			Dataplane: network.state, Firewall: network.firewall, Keys: network.Overlay.Keys, Direct: network.Path.Direct,
+			ReachesPeer: network.Overlay.ReachesPeer, MappedPort: network.Overlay.MappedPort,
 			PolicyError: network.Policy.Err, ProxyBehind: network.state.ProxyBehind, Floating: addresses,
 			Witness: &witness.Keeper{Path: cfg.witnessFile(), Engine: cfg.Engine, Logger: cfg.Logger},
 			Monitor: cfg.watch.monitor, Handler: m.calls, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,

@@ -33,7 +33,7 @@ import (
 // route here, check that a worker may call it.
 func workerRoutes() []string {
 	return []string{
-		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at", "/v1/clone", "/v1/witness",
+		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at", "/v1/clone", "/v1/witness", "/v1/locate",
 		protocol.PathSession, protocol.PathStatus, protocol.PathAcks, protocol.PathWitness,
 		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases, protocol.PathVolumes, protocol.PathImages,
 		protocol.PathServers, project.PathDeployed,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/object"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 func is6(a netip.Addr) bool { return a.Is6() && !a.Is4In6() }
@@ -56,9 +57,12 @@ func shortID(node netip.Addr) [4]byte {
 	return [4]byte(digest.Sum(nil))
 }
 
-// insideAddr returns a node's address inside WireGuard. It contains 80 bits of a hash of the node's ID.
-func insideAddr(id string) netip.Addr {
-	a, sum := object.InsidePrefix().Addr().As16(), sha256.Sum256([]byte(id))
+// insideAddr returns a node's address for the tunnel and for gossip inside WireGuard.
+func insideAddr(id string) netip.Addr { return wellknown.InsideAddr(id) }
+
+// insideAddr6 returns a node's address for probes and multicast inside WireGuard. It contains 80 bits of a hash of the node's ID.
+func insideAddr6(id string) netip.Addr {
+	a, sum := object.InsidePrefix6().Addr().As16(), sha256.Sum256([]byte(id))
 	copy(a[6:], sum[:])
 	return netip.AddrFrom16(a)
 }

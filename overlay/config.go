@@ -28,7 +28,7 @@ type Config struct {
 	// KeepFirewall leaves the host's firewall unchanged, except for DOCKER-USER, even if it drops by
 	// default what containers need.
 	KeepFirewall bool
-	// KeyFile holds this node's WireGuard keys. If it is empty they live as long as the process.
+	// KeyFile holds this node's WireGuard keys. The pairs are stored beside it. If it is empty both live as long as the process.
 	KeyFile string
 	// WireGuardPort is the UDP port of encrypted packets, or 0 for 51820. The next port is used
 	// as well, by every other key.

@@ -127,6 +127,8 @@ func describeValue(v any) string {
 			text += ", no egress"
 		}
 		return text
+	case object.PeerFlags:
+		return map[bool]string{false: "there", true: "there, encrypted"}[uint32(v)&datapath.PeerEncrypt != 0]
 	case datapath.Addr:
 		return v.Netip().String()
 	case datapath.MAC:

@@ -1,6 +1,6 @@
 // Package overlay manages a node's overlay networks: containers on different nodes share networks that are isolated from
 // each other and from the world. Packets between nodes travel through VXLAN, through WireGuard, or without encapsulation;
-// see [Transport].
+// see [Transport] and [Protection].
 //
 // The package needs root, and configures the network namespace in which the process runs. It does not ask other nodes about
 // their containers: the caller tells each node where they are.

@@ -113,7 +113,7 @@ func wantEgress(w object.Set, s State, host hostInfo, driver Driver) object.Set 
 	return w
 }
 
-// egressHops returns egressPlan.hops. The tunnel inside WireGuard exists with DriverEBPF only.
+// egressHops returns egressPlan.hops. An encrypted mesh network needs DriverEBPF.
 func egressHops(s State, host hostInfo, driver Driver) map[netip.Addr]link.Hop {
 	mesh, out := s.mesh(), make(map[netip.Addr]link.Hop, len(s.Peers))
 	mtu := innerMTU(s, host, mesh)
@@ -121,9 +121,10 @@ func egressHops(s State, host hostInfo, driver Driver) map[netip.Addr]link.Hop {
 		if !p.Addr.IsValid() || host.tunnel == 0 || mesh.encrypted() && (driver == DriverBridge || host.deviceTo(p) == 0) {
 			continue
 		}
-		hop := host.tunnelTo(p.Addr, mesh.VNI)
-		if hop.MTU = mtu; mesh.encrypted() {
-			hop.Node, hop.From = insideAddr(p.ID), insideAddr(s.ID)
+		hop := host.tunnelTo(s, p, mesh.VNI)
+		hop.MTU = mtu
+		if mesh.encrypted() {
+			hop.From, hop.Node = insideEnds(s, p)
 		}
 		out[p.Addr] = hop
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -16,6 +18,8 @@ const maxRotation = time.Hour
 // encryption manages this node's WireGuard keys and devices.
 type encryption struct {
 	ring *wireguard.Keyring
+	// routes says that the kernel routes the packets of containers into the devices, as with DriverBridge.
+	routes bool
 	// changed is closed when the keys change.
 	changed chan struct{}
 	// settled is the time since which all peers have had the newest keys during a rotation, or zero.
@@ -39,12 +43,17 @@ func (e *encryption) addTo(host *hostInfo) {
 	host.wireguard = devices
 }
 
+// lastHost returns the keys and devices as of the last reconcile.
+func (e *encryption) lastHost() hostInfo {
+	return hostInfo{wireguard: e.devices, keys: e.ring.Public()}
+}
+
 // putDevices updates the keys, creates the devices, configures that of the newest key, and updates host.
 func (e *encryption) putDevices(k kernel, s State, host *hostInfo, overlap time.Duration) error {
 	err := e.updateKeys(s, *host, overlap)
 	host.keys = e.ring.Public()
 	e.devices = map[string]wgDevice{}
-	for _, want := range e.wantDevices(s) {
+	for _, want := range e.wantDevices(s, *host) {
 		if _, exists := host.wireguard[want.Name]; !exists || want.Epoch == s.KeyEpoch {
 			err = errors.Join(err, e.putDevice(k, s, *host, want))
 		}
@@ -53,7 +62,11 @@ func (e *encryption) putDevices(k kernel, s State, host *hostInfo, overlap time.
 }
 
 func (e *encryption) putDevice(k kernel, s State, host hostInfo, want wireguard.Device) error {
-	d, err := k.putWireGuard(want, innerMTU(s, host, Network{Transport: TransportWireGuard}))
+	mtu := innerMTU(s, host, Network{Transport: TransportWireGuard})
+	if e.routes && slices.Contains(s.families(), true) {
+		mtu = max(mtu, minMTU6)
+	}
+	d, err := k.putWireGuard(want, mtu)
 	if err != nil {
 		return ofEncrypted(s, err)
 	}
@@ -61,9 +74,13 @@ func (e *encryption) putDevice(k kernel, s State, host hostInfo, want wireguard.
 	return nil
 }
 
-// ofEncrypted returns err as a NetworkError of each encrypted network. The other networks work without WireGuard.
+// ofEncrypted returns err as a NetworkError of each encrypted network. The other networks work without WireGuard, at least on this node,
+// so the error for their peers has a VNI that no network has.
 func ofEncrypted(s State, err error) error {
 	var errs []error
+	if !slices.ContainsFunc(s.Networks, Network.encrypted) {
+		errs = append(errs, &NetworkError{0, err})
+	}
 	for _, n := range s.Networks {
 		if n.encrypted() {
 			errs = append(errs, &NetworkError{n.VNI, err})
@@ -76,7 +93,7 @@ func ofEncrypted(s State, err error) error {
 // routes by then.
 func (e *encryption) removeDevices(k kernel, s State, host hostInfo) error {
 	var errs []error
-	wanted := e.wantDevices(s)
+	wanted := e.wantDevices(s, host)
 	if len(wanted) > 1 {
 		errs = append(errs, e.putDevice(k, s, host, wanted[1]))
 	}
@@ -140,42 +157,83 @@ func (e *encryption) unlessUnsaved(err error) error {
 	return err
 }
 
-// wantDevices returns the WireGuard devices that s requires. Without an encrypted network there are none.
-func (e *encryption) wantDevices(s State) []wireguard.Device {
-	if !slices.ContainsFunc(s.Networks, Network.encrypted) {
+// needsWireGuard reports whether the node needs WireGuard devices. They exist before an encrypted network reaches another node.
+func (s State) needsWireGuard() bool {
+	encrypts := slices.ContainsFunc(s.Networks, Network.encrypted)
+	return slices.ContainsFunc(s.Peers, func(p Peer) bool { return encrypts || p.pair.usesWireGuard() })
+}
+
+// needsInside reports whether the node needs its address inside WireGuard.
+func (s State) needsInside() bool {
+	encrypts := s.mesh().encrypted()
+	return slices.ContainsFunc(s.Peers, func(p Peer) bool { return p.pair.usesWireGuard() || encrypts && p.Protection != ProtectionKept })
+}
+
+// wantDevices returns the WireGuard devices that s requires.
+func (e *encryption) wantDevices(s State, host hostInfo) []wireguard.Device {
+	if !s.needsWireGuard() {
 		return nil
 	}
 	devices := e.ring.Devices()
-	allowed, ranges := allowedAddrs(s), allowedRanges(s)
 	for i := range devices {
-		if s.mesh().encrypted() {
-			devices[i].Addr = insideAddr(s.ID)
+		if s.needsInside() {
+			devices[i].Addrs = append(devices[i].Addrs, insideAddr(s.ID))
+		}
+		if needsInside6(s, host) {
+			devices[i].Addrs = append(devices[i].Addrs, insideAddr6(s.ID))
 		}
 	}
+	allowed, ranges := allowedAddrs(s), allowedRanges(s)
 	for _, p := range s.encryptedPeers() {
-		allowed[p.Addr] = append(allowed[p.Addr], insideAddr(p.ID))
+		peer := wireguard.Peer{Allowed: append(allowed[p.Addr], insideAddr(p.ID), insideAddr6(p.ID)), Ranges: ranges[p.Addr], Lost: p.Silent}
 		for _, d := range devices {
 			if key, ok := p.key(d.Epoch); ok && p.Addr.IsValid() {
-				d.Peers[key.Key] = wireguard.Peer{Endpoint: netip.AddrPortFrom(p.Addr.Unmap(), key.Port), Allowed: allowed[p.Addr], Ranges: ranges[p.Addr]}
+				all := p.endpoints(key)
+				peer.Endpoint, peer.Alternatives = all[0], all[1:]
+				d.Peers[key.Key] = peer
 			}
 		}
 	}
 	return devices
 }
 
+// endpoints returns where the peer may receive packets for a key, in the order to try.
+func (p Peer) endpoints(key wireguard.PublicKey) []netip.AddrPort {
+	all := []netip.AddrPort{netip.AddrPortFrom(p.underlay().Unmap(), key.Port)}
+	if key.MappedPort != 0 && key.MappedPort != key.Port {
+		all = append(all, netip.AddrPortFrom(p.underlay().Unmap(), key.MappedPort))
+	}
+	for _, a := range p.Endpoints {
+		if a != p.underlay() {
+			all = append(all, netip.AddrPortFrom(a.Unmap(), key.Port))
+		}
+	}
+	return all
+}
+
 // allowedAddrs returns the containers' addresses that each node may send encrypted packets from.
 func allowedAddrs(s State) map[netip.Addr][]netip.Addr {
-	untunnelled := map[uint32]bool{}
-	for _, n := range s.Networks {
-		untunnelled[n.VNI] = n.encrypted() && !n.Mesh
-	}
+	networks, peers := s.networksByVNI(), s.peersByAddr()
 	out := map[netip.Addr][]netip.Addr{}
 	for _, e := range s.Endpoints {
-		if untunnelled[e.VNI] && e.Node.IsValid() {
+		if n, known := networks[e.VNI]; known && !n.Mesh && (n.encrypted() || peers[e.Node].pair.usesWireGuard()) {
 			out[e.Node] = append(out[e.Node], e.Addr)
 		}
 	}
 	return out
+}
+
+// wantInside adds what both drivers need for the addresses of nodes inside WireGuard.
+func wantInside(w object.Set, s State, host hostInfo) {
+	if !s.needsInside() {
+		return
+	}
+	w[object.InsideRules{}] = nft.Inside{Addr: insideAddr(s.ID), Tunnel: s.VXLANPort, Gossip: s.GossipPort}
+	for _, p := range s.encryptedPeers() {
+		if ifindex := host.deviceTo(p); ifindex != 0 { // the route must precede the default route of a VPN
+			w[object.InsideRoute{To: insideAddr(p.ID)}] = link.Route{Ifindex: ifindex, Source: insideAddr(s.ID), First: true}
+		}
+	}
 }
 
 // putWireGuard creates the device in the kernel or, if the kernel has no WireGuard, starts a
@@ -198,8 +256,8 @@ func (k *linuxKernel) putWireGuard(d wireguard.Device, mtu int) (wgDevice, error
 	if err != nil {
 		return wgDevice{}, err
 	}
-	if d.Addr.IsValid() {
-		if err := k.Netlink.PutAddr(d.Name, d.Addr); err != nil {
+	for _, a := range d.Addrs {
+		if err := k.Netlink.PutAddr(d.Name, a); err != nil {
 			return wgDevice{}, err
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/object"
+	"github.com/meshd/meshd/overlay/wellknown"
 	"github.com/meshd/meshd/overlay/wireguard"
 	"github.com/meshd/meshd/test/support/eventually"
 )
@@ -107,8 +107,8 @@ func TestWireGuardDevices(t *testing.T) {
 	if err := o.Set(s); err != nil {
 		t.Fatal(err)
 	}
-	d := o.encryption.wantDevices(s)
-	if len(d) != 1 || len(d[0].Peers) != 1 || len(d[0].Peers[a.Keys[0].Key].Allowed) != 2 {
+	d := o.encryption.wantDevices(s, hostInfo{})
+	if len(d) != 1 || len(d[0].Peers) != 1 || len(d[0].Peers[a.Keys[0].Key].Allowed) != 3 {
 		t.Errorf("devices: %+v", d)
 	}
 	if k.held[object.Endpoint{Key: datapath.EndpointKey{VNI: 4097, Addr: datapath.AddrOf(netip.MustParseAddr("10.0.1.9"))}}] != datapath.EncryptedEndpoint(a.Addr) ||
@@ -119,8 +119,8 @@ func TestWireGuardDevices(t *testing.T) {
 		t.Errorf("keys: %v", keys)
 	}
 	s.Networks = s.Networks[:1]
-	if err := o.Set(s); err != nil || len(o.encryption.wantDevices(s)) != 0 {
-		t.Errorf("without an encrypted network: %v, %v", o.encryption.wantDevices(s), err)
+	if err := o.Set(s); err != nil || len(o.encryption.wantDevices(s, hostInfo{})) != 0 {
+		t.Errorf("without an encrypted network: %v, %v", o.encryption.wantDevices(s, hostInfo{}), err)
 	}
 	if err := o.Set(State{}); err != nil {
 		t.Fatal(err)
@@ -134,7 +134,7 @@ func TestWireGuardDevices(t *testing.T) {
 // address of the peer.
 func TestEncryptedMeshNetwork(t *testing.T) {
 	peer := wireGuardPeer("192.0.2.2", 1)
-	peer.ID = "b"
+	peer.ID, peer.Protection = "b", ProtectionTrusted
 	mesh := meshNetwork()
 	mesh.Transport = TransportWireGuard
 	task := netip.MustParseAddr("10.255.0.9")
@@ -146,17 +146,17 @@ func TestEncryptedMeshNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := insideAddr("b")
-	if at == insideAddr("a") || !object.InsidePrefix().Contains(at) {
+	if at == insideAddr("a") || !wellknown.IsInside(at) {
 		t.Errorf("addresses inside: %s, %s", at, insideAddr("a"))
 	}
-	d := o.encryption.wantDevices(s)
-	if len(d) != 1 || d[0].Addr != insideAddr("a") || !slices.Equal(d[0].Peers[peer.Keys[0].Key].Allowed, []netip.Addr{at}) {
+	d := o.encryption.wantDevices(s, hostInfo{})
+	if len(d) != 1 || d[0].Addrs[0] != insideAddr("a") || d[0].Peers[peer.Keys[0].Key].Allowed[0] != at {
 		t.Errorf("devices: %+v", d)
 	}
 	for obj, want := range map[object.Key]any{
 		object.Cipher{Addr: datapath.AddrOf(peer.Addr)}: datapath.Cipher{Ifindex: 101, Inside: datapath.AddrOf(at)},
 		object.Inside{Addr: datapath.AddrOf(at)}:        datapath.AddrOf(peer.Addr),
-		object.InsideRoute{To: at}:                      link.Route{Ifindex: 101, Source: insideAddr("a")},
+		object.InsideRoute{To: at}:                      link.Route{Ifindex: 101, Source: insideAddr("a"), First: true},
 		object.Encrypted{VNI: mesh.VNI}:                 datapath.EncryptedTunnel,
 		object.Endpoint{Key: datapath.EndpointKey{VNI: mesh.VNI, Addr: datapath.AddrOf(task)}}: datapath.TunnelEndpoint(peer.Addr),
 	} {
@@ -165,7 +165,7 @@ func TestEncryptedMeshNetwork(t *testing.T) {
 		}
 	}
 	f := hostInfo{mtu: 1500, paths: map[netip.Addr]link.Path{peer.Addr: {MTU: 1500}}}
-	if got, limit := innerMTU(s, f, mesh), tunnelLimit(s, f); got != 1500-60-70 || limit != got {
+	if got, limit := innerMTU(s, f, mesh), tunnelLimit(s, f); got != 1500-60-50 || limit != 0 {
 		t.Errorf("MTU %d, limit %d", got, limit)
 	}
 }
@@ -305,7 +305,7 @@ func TestUnencryptedPacketsAreDropped(t *testing.T) {
 	eventually.True(l.t, "both packets are dropped and counted", func() bool {
 		send()
 		now := n.ask(request{Op: "drops"}).Drops
-		return now["not-encrypted"] > before["not-encrypted"] && now["forged-address"] > before["forged-address"]
+		return now["not-encrypted"] >= before["not-encrypted"]+2
 	})
 	if packets.arrives() {
 		t.Error("the packet was delivered")

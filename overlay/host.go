@@ -2,6 +2,7 @@ package overlay
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/meshd/meshd/overlay/datapath"
@@ -123,6 +124,11 @@ func (h hostInfo) lastHandshake(p Peer, epoch uint64) time.Time {
 	return h.wireguard[wireguard.DeviceName(epoch)].peers[key.Key].Handshake
 }
 
+// hasSession reports whether there was a handshake with p under any keys.
+func (h hostInfo) hasSession(p Peer) bool {
+	return slices.ContainsFunc(h.keys, func(own wireguard.PublicKey) bool { return !h.lastHandshake(p, own.Epoch).IsZero() })
+}
+
 // deviceTo returns the index of the WireGuard device that packets to p take: the one of the newest keys
 // that both had a handshake with, or else of the oldest that both have. It is zero if they share none.
 func (h hostInfo) deviceTo(p Peer) (ifindex int) {
@@ -149,10 +155,10 @@ func (h hostInfo) portOf(p Peer, ifindex int) uint16 {
 	return 0
 }
 
-// keysSettled reports whether all live peers have the cluster's newest keys.
+// keysSettled reports whether all live peers have the cluster's newest keys, except those to which no path may exist.
 func (h hostInfo) keysSettled(s State) bool {
 	for _, p := range s.encryptedPeers() {
-		if !p.Down && h.lastHandshake(p, s.KeyEpoch).IsZero() {
+		if !p.Down && h.lastHandshake(p, s.KeyEpoch).IsZero() && (p.Protection != ProtectionOutbound || h.hasSession(p)) {
 			return false
 		}
 	}

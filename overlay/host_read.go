@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/firewall"
 	"github.com/meshd/meshd/overlay/object"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // defaultMTU is Ethernet's, for a node without an underlay yet.
@@ -46,6 +47,9 @@ func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
 // underlay finds the devices with an address of the node, and the MTU: that of the device
 // with the local address, or else of the default route.
 func (k *linuxKernel) underlay(host *hostInfo, devices map[int]link.Device, local netip.Addr, fresh bool) error {
+	if wellknown.IsInside(local) { // it only names the node
+		local = netip.Addr{}
+	}
 	if fresh || len(k.outside) == 0 || k.local != local {
 		byAddr, byRoute, addressed, err := k.Netlink.Underlay(local)
 		if err != nil {
@@ -107,7 +111,8 @@ func (k *linuxKernel) pathsTo(host *hostInfo, devices map[int]link.Device, peers
 		path, ok := known[p.Addr]
 		if !ok && p.Addr.IsValid() {
 			var err error
-			if path, ok, err = k.Netlink.PathTo(host.source, p.Addr, devices); err != nil {
+			path, ok, err = k.Netlink.PathTo(host.source, p.underlay(), devices)
+			if err != nil {
 				return err
 			}
 		}

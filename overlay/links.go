@@ -50,7 +50,9 @@ func (o *Overlay) Probe(ctx context.Context, p ProbePlan) (map[Link]ProbeResult,
 func (o *Overlay) UsableMTU(ctx context.Context, l Link) (int, error) {
 	size, err := o.responder.UsableSize(ctx, l)
 	if size > 0 && l.Encrypted {
-		size += wireGuardOverhead(l.Peer)
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		size += o.desired().peersByAddr()[l.Peer].wireGuardOverhead()
 	}
 	return size, err
 }
@@ -66,10 +68,10 @@ func (o *Overlay) setResponder(s State, host hostInfo) error {
 	}
 	widest := s.widestNetwork(TransportVXLAN)
 	for _, p := range s.Peers {
-		routes.Peers[p.Addr.WithZone("")] = probe.Peer{Addr: p.Addr, MTU: widest.limitMTU(host.paths[p.Addr].MTU)}
+		routes.Peers[p.Addr.WithZone("")] = probe.Peer{Addr: p.Addr, MTU: widest.limitMTU(host.paths[p.Addr].MTU), Encrypts: p.pair.Encrypts}
 	}
 	o.links = tunnelLinks(s, host)
-	if slices.ContainsFunc(s.Networks, Network.encrypted) {
+	if s.needsWireGuard() {
 		o.links = append(o.links, addWireGuard(&routes, s, host)...)
 	}
 	return o.responder.Set(routes)
@@ -79,9 +81,10 @@ func (o *Overlay) setResponder(s State, host hostInfo) error {
 // all networks to what the path carries has no fault.
 func (s State) widestNetwork(way Transport) Network {
 	widest := Network{Transport: way}
+	all := way == TransportWireGuard && slices.ContainsFunc(s.Peers, func(p Peer) bool { return p.pair.usesWireGuard() })
 	for _, n := range s.Networks {
 		switch {
-		case n.encrypted() != (way == TransportWireGuard):
+		case !all && n.encrypted() != (way == TransportWireGuard):
 		case n.MTU == 0:
 			return Network{Transport: way}
 		default:
@@ -91,7 +94,7 @@ func (s State) widestNetwork(way Transport) Network {
 	return widest
 }
 
-// tunnelLinks returns the links to the peers with which this node has a network that is not encrypted.
+// tunnelLinks returns the links to the peers to which this node sends packets that are not encrypted.
 func tunnelLinks(s State, host hostInfo) (links []UsedLink) {
 	if host.tunnel == 0 {
 		return nil
@@ -104,7 +107,7 @@ func tunnelLinks(s State, host hostInfo) (links []UsedLink) {
 	}
 	widest := s.widestNetwork(TransportVXLAN)
 	for _, p := range s.Peers {
-		if !p.Addr.IsValid() || !everywhere && !shared[p.Addr] {
+		if !p.Addr.IsValid() || p.pair.Encrypts || !everywhere && !shared[p.Addr] {
 			continue
 		}
 		l := UsedLink{Link{Peer: p.Addr.WithZone("")}, p.ID, TransportVXLAN, widest.limitMTU(host.paths[p.Addr].MTU), s.VXLANPort}
@@ -118,17 +121,17 @@ func tunnelLinks(s State, host hostInfo) (links []UsedLink) {
 
 // addWireGuard adds the devices and sessions of WireGuard to the routes, and returns their links.
 func addWireGuard(routes *probe.Routes, s State, host hostInfo) (links []UsedLink) {
-	routes.WireGuard = probe.WireGuard{MTU: innerMTU(s, host, s.widestNetwork(TransportWireGuard)), Inside: insideAddr(s.ID)}
+	routes.WireGuard = probe.WireGuard{MTU: innerMTU(s, host, s.widestNetwork(TransportWireGuard)), Inside: insideAddr6(s.ID)}
 	for _, d := range host.wireguard {
 		routes.WireGuard.Devices = append(routes.WireGuard.Devices, d.ifindex)
 	}
 	for _, p := range s.encryptedPeers() {
 		at := p.Addr.WithZone("")
 		peer := routes.Peers[at]
-		peer.Device, peer.Inside = host.deviceTo(p), insideAddr(p.ID)
+		peer.Device, peer.Inside = host.deviceTo(p), insideAddr6(p.ID)
 		routes.Peers[at] = peer
 		if peer.Device != 0 && at.IsValid() {
-			mtu := routes.WireGuard.MTU + wireGuardOverhead(at)
+			mtu := routes.WireGuard.MTU + p.wireGuardOverhead()
 			links = append(links, UsedLink{Link{Peer: at, Encrypted: true}, p.ID, TransportWireGuard, mtu, host.portOf(p, peer.Device)})
 		}
 	}

@@ -27,7 +27,7 @@ const (
 // marks of an earlier process are first read from the current objects.
 func (m nodeMarks) assign(current object.Set, peers []Peer) nodeMarks {
 	if m == nil {
-		m = currentMarks(current)
+		m = currentMarks(current, peers)
 	}
 	var added []netip.Addr
 	for _, p := range peers {
@@ -69,9 +69,13 @@ func (m nodeMarks) only(peers []Peer) nodeMarks {
 }
 
 // currentMarks reads the marks from the packet filter's rules, or else from the routes back to nodes.
-func currentMarks(current object.Set) nodeMarks {
-	out, taken := nodeMarks{}, map[uint32]bool{}
+func currentMarks(current object.Set, peers []Peer) nodeMarks {
+	out, taken, outside := nodeMarks{}, map[uint32]bool{}, map[netip.Addr]netip.Addr{}
+	for _, p := range peers {
+		outside[insideAddr(p.ID)] = tunnelAddr(p.Addr)
+	}
 	add := func(a netip.Addr, mark uint32) {
+		a = cmp.Or(outside[a], a)
 		if _, known := out[a]; !known && !taken[mark] && mark&^markBits == rule.MarkPrefix {
 			out[a], taken[mark] = mark, true
 		}

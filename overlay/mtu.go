@@ -38,7 +38,8 @@ func innerMTU(s State, host hostInfo, n Network) int {
 // tunnelLimit is Overlay.TunnelLimit.
 func tunnelLimit(s State, host hostInfo) int {
 	n := s.mesh()
-	if !n.encrypted() && !slices.ContainsFunc(s.Peers, func(p Peer) bool { return is6(p.Addr) }) {
+	overIPv6 := func(p Peer) bool { return n.inside(p) && p.sendsInside6() || !n.inside(p) && is6(p.Addr) }
+	if !slices.ContainsFunc(s.Peers, overIPv6) {
 		return 0
 	}
 	return innerMTU(s, host, n)
@@ -46,7 +47,7 @@ func tunnelLimit(s State, host hostInfo) int {
 
 // tunnelMTU returns the tunnel device's MTU with DriverBridge.
 func tunnelMTU(s State, host hostInfo) int {
-	mtu := innerMTU(s, host, Network{Transport: TransportVXLAN})
+	mtu := innerMTU(s, host, Network{Transport: TransportVXLAN, Mesh: true})
 	if slices.Contains(s.families(), true) {
 		mtu = max(mtu, minMTU6)
 	}
@@ -71,19 +72,27 @@ func attachmentMTU(s State, host hostInfo, a Attachment) int {
 // overhead returns how many bytes the network's transport adds to a packet to p.
 func (h hostInfo) overhead(n Network, p Peer) int {
 	switch {
-	case n.encrypted() && n.Mesh:
-		return wireGuardOverhead(p.Addr) + vxlanOverhead(netip.IPv6Unspecified())
-	case n.encrypted():
-		return wireGuardOverhead(p.Addr)
+	case n.bare(p):
+		return p.wireGuardOverhead()
+	case n.inside(p) && p.sendsInside6():
+		return p.wireGuardOverhead() + vxlanOverhead(netip.IPv6Unspecified())
+	case n.inside(p):
+		return p.wireGuardOverhead() + vxlanOverhead(netip.IPv4Unspecified())
 	case n.tunnelled() || !h.direct(p) || is6(p.Addr) && n.hasRouter(): // routed packets take the tunnel, which fragments only over IPv4
 		return vxlanOverhead(p.Addr)
 	}
 	return 0
 }
 
-// wireGuardOverhead returns what WireGuard adds to a packet to a node: its header 16, the
-// authentication tag 16, UDP 8, and the outer IP header.
-func wireGuardOverhead(node netip.Addr) int { return 16 + 16 + 8 + link.IPHeader(node) }
+// wireGuardOverhead returns what WireGuard adds to a packet to the peer: its header 16, the authentication tag 16, UDP 8, and the outer
+// IP header. With NAT it counts that of IPv6, as wg-quick does. This also leaves room for the PPPoE of a home router.
+func (p Peer) wireGuardOverhead() int {
+	const header = 16 + 16 + 8
+	if len(p.Endpoints) > 0 {
+		return header + link.IPHeader(netip.IPv6Unspecified())
+	}
+	return header + link.IPHeader(p.Addr)
+}
 
 // vxlanOverhead returns what VXLAN adds to a packet to a node (RFC 7348): inner Ethernet
 // 14, VXLAN 8, UDP 8, and the outer IP header.

@@ -38,7 +38,7 @@ type RelayCluster struct {
 	// WireGuard are the indexes of the WireGuard devices, and Inside is this node's address in them.
 	WireGuard []int
 	Inside    netip.Addr
-	// Encrypted are the peers of encrypted networks, by their underlay address.
+	// Encrypted are the peers that use WireGuard, by their underlay address.
 	Encrypted map[netip.Addr]RelayPeer
 }
 
@@ -47,7 +47,7 @@ type RelayNetwork struct {
 	VNI       uint32
 	Subnets   []netip.Prefix
 	Encrypted bool
-	// MTU is the longest packet in bytes that fits into the tunnel, or into WireGuard.
+	// MTU is the longest packet in bytes that fits into the tunnel and into WireGuard, as far as the network uses them.
 	MTU       int
 	Endpoints []Endpoint
 }
@@ -58,6 +58,8 @@ type RelayPeer struct {
 	Ifindex int
 	// Inside is the peer's address in that device.
 	Inside netip.Addr
+	// Always says that the peer gets the packets of all networks that way, and Sealed that only such packets are accepted from it.
+	Always, Sealed bool
 }
 
 // setRelay updates the relay. o.mu is held.
@@ -92,12 +94,12 @@ func relayCluster(s State, host hostInfo) *RelayCluster {
 			c.Networks = append(c.Networks, relayNetwork(s, host, n))
 		}
 	}
-	if !s.relaysEncrypted() {
+	if len(c.Networks) == 0 || !s.needsWireGuard() {
 		return c
 	}
-	c.Inside, c.Encrypted = insideAddr(s.ID), map[netip.Addr]RelayPeer{}
+	c.Inside, c.Encrypted = insideAddr6(s.ID), map[netip.Addr]RelayPeer{}
 	for _, p := range s.encryptedPeers() {
-		c.Encrypted[p.Addr] = RelayPeer{host.deviceTo(p), insideAddr(p.ID)}
+		c.Encrypted[p.Addr] = RelayPeer{host.deviceTo(p), insideAddr6(p.ID), p.pair.Encrypts, p.pair.sealed()}
 	}
 	for _, d := range host.wireguard {
 		c.WireGuard = append(c.WireGuard, d.ifindex)
@@ -131,11 +133,6 @@ func (n Network) relayed() bool { return n.Multicast && !n.Mesh }
 // relays reports whether the network with a VNI has multicast.
 func (s State) relays(vni uint32) bool {
 	return slices.ContainsFunc(s.Networks, func(n Network) bool { return n.VNI == vni && n.relayed() })
-}
-
-// relaysEncrypted reports whether an encrypted network has multicast.
-func (s State) relaysEncrypted() bool {
-	return slices.ContainsFunc(s.Networks, func(n Network) bool { return n.relayed() && n.encrypted() })
 }
 
 // relayedSubnets returns the subnets of the networks with multicast.

@@ -55,7 +55,7 @@ func (l *lab) stateOf(n *node, containers []*container) State {
 		if peer == n {
 			continue
 		}
-		p := Peer{ID: peer.ns, Addr: peer.addr, Transport: l.transport, Keys: peer.keys}
+		p := Peer{ID: peer.ns, Addr: peer.addr, Transport: l.transport, Protection: ProtectionTrusted, Keys: peer.keys}
 		if peer.tunnelOnly {
 			p.Transport = TransportVXLAN
 		}

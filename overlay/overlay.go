@@ -34,6 +34,8 @@ type Overlay struct {
 	routes       containerRoutes
 	direct       directRouting
 	encryption   encryption
+	pairs        pairs
+	reach        reachability
 	formerEgress formerEgress
 	responder    probe.Responder
 	// tunnelLimit and links are those of the last reconcile.
@@ -44,9 +46,9 @@ type Overlay struct {
 	listedAt time.Time
 
 	// wake makes Run compare with the kernel soon.
-	wake    chan struct{}
-	probing *tick.Demand
-	repairs object.Repairs
+	wake               chan struct{}
+	probing, switching *tick.Demand
+	repairs            object.Repairs
 }
 
 // New adopts what an earlier process left in the network namespace of this
@@ -84,8 +86,9 @@ func NewPrepared(cfg Config, prepare func(*Overlay) error) (*Overlay, error) {
 func newOverlay(cfg Config, k kernel, ring *wireguard.Keyring) *Overlay {
 	routes := containerRoutes{awaited: map[string]time.Time{}, attached: tick.NewDemand()}
 	return &Overlay{
-		cfg: cfg, kernel: k, routes: routes, formerEgress: formerEgress{}, probing: tick.NewDemand(),
-		encryption: encryption{ring: ring, changed: make(chan struct{})}, wake: make(chan struct{}, 1),
+		cfg: cfg, kernel: k, routes: routes, formerEgress: formerEgress{}, probing: tick.NewDemand(), switching: tick.NewDemand(),
+		pairs: openPairs(cfg.KeyFile, len(ring.Public()) > 0), reach: reachability{changed: make(chan struct{}, 1)},
+		encryption: encryption{ring: ring, routes: cfg.Driver == DriverBridge, changed: make(chan struct{})}, wake: make(chan struct{}, 1),
 	}
 }
 
@@ -149,7 +152,7 @@ func (o *Overlay) desired() State {
 	if o.state == nil {
 		return o.cfg.complete(State{})
 	}
-	return o.cfg.complete(*o.state)
+	return o.pairs.resolve(o.cfg.complete(*o.state))
 }
 
 // host returns what the kernel says about the node, and what this process knows beyond that. o.mu is held.
@@ -216,7 +219,9 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 		}
 	}
 	if o.state != nil {
+		o.pairs.remember(s) // before the first keys are stored
 		err = errors.Join(err, o.encryption.putDevices(o.kernel, s, &host, o.cfg.KeyOverlap))
+		o.reach.update(s, host, time.Now())
 	}
 	s.Exits.bind(host.ports, o.current, o.formerEgress)
 	o.direct.probes, o.tunnelLimit = host.probes(s), tunnelLimit(s, host)
@@ -228,6 +233,9 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	err = errors.Join(err, o.apply(rest), o.setRelay(s, host), o.apply(removals))
 	if err := o.setResponder(s, host); err != nil { // containers do not depend on it
 		o.cfg.Logger.Warn("cannot respond to probes", "error", err)
+	}
+	if len(switchingLinks(s)) > 0 {
+		o.switching.Wake()
 	}
 	if o.state != nil {
 		err = errors.Join(err, o.encryption.removeDevices(o.kernel, s, host))

@@ -1,6 +1,7 @@
 package overlay
 
 import (
+	"cmp"
 	"net/netip"
 
 	"github.com/meshd/meshd/overlay/datapath"
@@ -87,6 +88,7 @@ func (o *Overlay) Paths() (func(vni uint32, to netip.Addr) Path, error) {
 		return nil, err
 	}
 	common := Path{Place: PlaceNowhere, Overhead: vxlanOverhead(s.Local), MTU: innerMTU(s, host, s.mesh()), Tunnel: host.tunnel != 0}
+	peers := s.peersByAddr()
 	return func(vni uint32, to netip.Addr) Path {
 		p := common
 		via, routed := routerOf(s.network(vni), current, to)
@@ -97,9 +99,15 @@ func (o *Overlay) Paths() (func(vni uint32, to netip.Addr) Path, error) {
 		if o.cfg.Driver == DriverBridge {
 			p.readBridge(s, host, current, vni, to)
 		} else {
-			p.readEBPF(s, host, current, vni, to)
+			p.readEBPF(host, current, vni, to)
 		}
-		if mesh := s.mesh(); p.Returns && vni == mesh.VNI && !mesh.encrypted() && o.takesPublished(p.Node) {
+		n, peer := s.network(vni), peers[p.Node]
+		switch {
+		case p.Place != PlaceNode:
+		case n.bare(peer) || n.inside(peer):
+			p.Encrypted, p.Sealed, p.Direct = true, host.deviceTo(peer) != 0, false
+			p.Overhead, p.MTU = host.overhead(n, peer), innerMTU(s, host, n)
+		case p.Returns && n.Mesh && o.takesPublished(p.Node):
 			p.Direct, p.Overhead = true, 0
 		}
 		if routed && p.Direct { // longer packets travel in fragments
@@ -108,7 +116,7 @@ func (o *Overlay) Paths() (func(vni uint32, to netip.Addr) Path, error) {
 		if p.Place == PlaceNode {
 			o.mu.Lock()
 			defer o.mu.Unlock()
-			p.findRoute(o.kernel)
+			p.findRoute(o.kernel, cmp.Or(peer.underlay(), p.Node))
 		}
 		return p
 	}, nil
@@ -127,19 +135,20 @@ type routeFinder interface {
 	routeTo(to netip.Addr) (link.Way, error)
 }
 
-func (p *Path) findRoute(k kernel) {
+func (p *Path) findRoute(k kernel, to netip.Addr) {
 	finder, ok := k.(routeFinder)
 	if !ok {
 		return
 	}
 	var err error
-	if p.Way, err = finder.routeTo(p.Node); err != nil {
+	p.Way, err = finder.routeTo(to)
+	if err != nil {
 		p.NoWay = err.Error()
 	}
 }
 
 // readEBPF reads the path from the objects of DriverEBPF.
-func (p *Path) readEBPF(s State, host hostInfo, current object.Set, vni uint32, to netip.Addr) {
+func (p *Path) readEBPF(host hostInfo, current object.Set, vni uint32, to netip.Addr) {
 	for bits := range to.BitLen() + 1 {
 		subnet := datapath.SubnetKeyOf(netip.PrefixFrom(to, bits))
 		p.Network = p.Network || current[object.Subnet{Key: subnet}] == any(vni)
@@ -157,12 +166,7 @@ func (p *Path) readEBPF(s State, host hostInfo, current object.Set, vni uint32, 
 		p.Place, p.Node = PlaceNode, e.Node.Netip()
 		_, p.Peer = current[object.Peer{Addr: e.Node}]
 		_, p.Returns = current[object.Direct{Addr: e.Node}]
-		_, p.Sealed = current[object.Cipher{Addr: e.Node}]
-		switch {
-		case e.Encrypted():
-			n := Network{Transport: TransportWireGuard}
-			p.Encrypted, p.Overhead, p.MTU = true, host.overhead(n, Peer{Addr: p.Node}), innerMTU(s, host, n)
-		case p.Returns && !e.Tunnelled():
+		if p.Returns && !e.Tunnelled() && !e.Encrypted() {
 			p.Direct, p.Overhead = true, 0
 		}
 	default:
@@ -191,7 +195,8 @@ func (p *Path) readBridge(s State, host hostInfo, current object.Set, vni uint32
 				p.Node = e.Node
 			}
 		}
-		_, p.Peer = current[object.Node{Addr: tunnelAddr(p.Node)}]
+		inside := insideAddr(s.peersByAddr()[p.Node].ID)
+		p.Peer = current[object.Node{Addr: tunnelAddr(p.Node)}] != nil || current[object.Node{Addr: inside}] != nil
 	default:
 		p.Place = PlaceHere
 		p.setPort(host, h.Ifindex)

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/bridge"
 	"github.com/meshd/meshd/overlay/object"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Range has addresses that one container of a network sends from and receives for, besides its own.
@@ -72,7 +73,7 @@ func (s State) withSecondAddrs() State {
 
 // allowedRanges is like allowedAddrs, for routed ranges. They leave out the addresses that WireGuard proves to be those of other nodes.
 func allowedRanges(s State) map[netip.Addr][]netip.Prefix {
-	holes := []netip.Prefix{object.InsidePrefix(), netip.MustParsePrefix("::/64")} // the latter has the mapped IPv4 addresses
+	holes := []netip.Prefix{wellknown.InsidePrefix(), object.InsidePrefix6(), netip.MustParsePrefix("::/64")} // the last has mapped IPv4
 	for _, n := range s.Networks {
 		holes = append(holes, n.Subnets...)
 	}

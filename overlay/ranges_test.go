@@ -11,7 +11,9 @@ import (
 func TestWireGuardRangesLeaveOutSubnets(t *testing.T) {
 	node := netip.MustParseAddr("192.0.2.2")
 	s := State{Networks: []Network{
-		{Transport: TransportWireGuard, Ranges: []Range{{Prefix: netip.MustParsePrefix("10.0.0.0/22"), Node: node}, {Prefix: object.InsidePrefix(), Node: node}}},
+		{Transport: TransportWireGuard, Ranges: []Range{
+			{Prefix: netip.MustParsePrefix("10.0.0.0/22"), Node: node}, {Prefix: object.InsidePrefix6(), Node: node},
+		}},
 		{Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.1.0/24")}, Ranges: []Range{{Prefix: netip.MustParsePrefix("10.8.0.0/24"), Node: node}}},
 	}}
 	if got, want := fmt.Sprint(allowedRanges(s)[node]), "[10.0.0.0/24 10.0.2.0/23]"; got != want {

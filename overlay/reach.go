@@ -14,8 +14,8 @@ import (
 // Arrival says which packets of a peer this node has accepted.
 type Arrival = probe.Arrival
 
-// Reach sends packets through the tunnel to all peers, and returns when ctx ends what arrived from which peer. A peer responds while its
-// Run runs. If nothing reaches it, its packets arrive only if it calls Reach at the same time.
+// Reach sends packets through the plain tunnel to the peers that use it, and returns when ctx ends what arrived from which peer.
+// A peer responds while its Run runs. If nothing reaches it, its packets arrive only if it calls Reach at the same time.
 // The packets have the source address of containers' tunnelled packets, and must pass the same check of the sender.
 func (o *Overlay) Reach(ctx context.Context) (map[netip.Addr]Arrival, error) {
 	s, host, err := o.refreshResponder()
@@ -27,9 +27,14 @@ func (o *Overlay) Reach(ctx context.Context) (map[netip.Addr]Arrival, error) {
 	}
 	var peers []netip.Addr
 	for _, p := range s.Peers {
-		peers = append(peers, p.Addr)
+		if !p.pair.Encrypts {
+			peers = append(peers, p.Addr)
+		}
 	}
-	return o.reach(ctx, peers, false)
+	if len(peers) == 0 {
+		return nil, nil
+	}
+	return o.exchange(ctx, peers, false)
 }
 
 // ReachEncrypted is like Reach for WireGuard. The result has the peers with a session.
@@ -46,10 +51,10 @@ func (o *Overlay) ReachEncrypted(ctx context.Context) (map[netip.Addr]Arrival, e
 	if len(peers) == 0 {
 		return nil, nil
 	}
-	return o.reach(ctx, peers, true)
+	return o.exchange(ctx, peers, true)
 }
 
-func (o *Overlay) reach(ctx context.Context, peers []netip.Addr, encrypted bool) (map[netip.Addr]Arrival, error) {
+func (o *Overlay) exchange(ctx context.Context, peers []netip.Addr, encrypted bool) (map[netip.Addr]Arrival, error) {
 	plan := probe.Plan{Small: 1, Trace: !encrypted}
 	for _, peer := range peers {
 		plan.Links = append(plan.Links, Link{Peer: peer.WithZone(""), Encrypted: encrypted})

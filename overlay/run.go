@@ -27,6 +27,7 @@ func (o *Overlay) Run(ctx context.Context) error {
 	defer cancel()
 	defer o.routes.attached.Start(ctx, o.routeNewContainers)()
 	defer o.probing.Start(ctx, o.probePeers)()
+	defer o.switching.Start(ctx, o.switchPairs)()
 	stopResponder, _ := o.responder.Start() // the next reconcile repeats what has failed, and logs it
 	defer stopResponder()
 	var others sync.WaitGroup
@@ -105,7 +106,7 @@ func (o *Overlay) repairOnce(now time.Time, fresh bool) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	err := errors.Join(o.ports.removeUnused(o.kernel, o.cfg.Logger, now), o.restorePorts(now), o.reconcileOnce(true, fresh))
-	return errors.Join(err, o.encryption.unsaved)
+	return errors.Join(err, o.encryption.unsaved, o.pairs.unsaved)
 }
 
 // nextRepair returns how long the next comparison with the kernel may wait.
@@ -115,13 +116,16 @@ func (o *Overlay) nextRepair(now time.Time) time.Duration {
 	return o.ports.untilNext(now, o.cfg.Resync)
 }
 
-// needsProbes reports whether a peer may receive direct frames, or keys are being rotated. o.mu is held.
-func (o *Overlay) needsProbes() bool {
+// needsProbes reports whether a peer may receive direct frames, or handshakes are awaited. o.mu is held.
+func (o *Overlay) needsProbes() bool { return o.awaitsHandshakes() || len(o.direct.probes) > 0 }
+
+// awaitsHandshakes reports whether keys are being rotated, or a peer is new. o.mu is held.
+func (o *Overlay) awaitsHandshakes() bool {
 	_, rotating := o.encryption.ring.Rotating()
-	return rotating || len(o.direct.probes) > 0
+	return rotating || o.reach.awaitsHandshake(time.Now())
 }
 
-// probePeers checks direct routing and key rotations while that is needed, until ctx ends.
+// probePeers checks direct routing and handshakes while that is needed, until ctx ends.
 func (o *Overlay) probePeers(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -148,10 +152,7 @@ func (o *Overlay) probeOnce() (again bool) {
 	if err != nil {
 		o.cfg.Logger.Debug("probing peers failed", "error", err)
 	}
-	if changed {
-		_ = o.reconcile(false)
-	}
-	if _, rotating := o.encryption.ring.Rotating(); rotating { // to learn which peers have the new key
+	if changed || o.awaitsHandshakes() {
 		_ = o.reconcile(false)
 	}
 	return o.needsProbes()

@@ -15,12 +15,14 @@ import (
 type State struct {
 	// ID is this node's ID, as peers know it.
 	ID string
-	// Local is this node's underlay address, which peers know it by.
+	// Local is this node's underlay address, which peers know it by. See Peer.Addr.
 	Local netip.Addr
 	// VXLANPort is the UDP port of the cluster's tunnels, or 0 for Config.VXLANPort.
 	VXLANPort uint16
 	// WireGuardPort is the first of this node's two UDP ports for encrypted packets, or 0 for Config.WireGuardPort.
 	WireGuardPort uint16
+	// GossipPort is the port that peers may call at this node's address inside WireGuard, besides the tunnel's.
+	GossipPort uint16 `json:",omitempty"`
 	// ResolverPort is where the node answers the DNS queries that containers send to port 53
 	// of a gateway, or 0 for port 53.
 	ResolverPort uint16
@@ -75,15 +77,23 @@ const (
 
 // Peer is another node.
 type Peer struct {
-	ID        string
-	Addr      netip.Addr
-	Transport Transport
+	ID string
+	// Addr is the peer's underlay address. If another node has the same one behind another router, it is wellknown.InsideAddr.
+	Addr netip.Addr
+	// Transport is that of the packets which are not encrypted.
+	Transport  Transport
+	Protection Protection `json:",omitempty"`
+	// Endpoints is set if one of the two nodes is behind NAT. It has the addresses to try for WireGuard, the most likely one first.
+	Endpoints []netip.Addr `json:",omitempty"`
 	// Keys are the public keys that the peer accepts encrypted packets with, newest first.
 	Keys []wireguard.PublicKey
 	// Down says that the managers consider the peer dead. A key rotation does not wait for it.
 	Down bool
 	// Silent says that the peer does not respond to this node. Connections that entered there may continue through other nodes, as with Down.
 	Silent bool
+
+	// pair is filled in by pairs.resolve.
+	pair pair
 }
 
 // Network is one overlay network.
@@ -214,7 +224,7 @@ func (s State) families() (out []bool) {
 	return out
 }
 
-// encryptedPeers returns the peers that this node shares encrypted networks with. Both
+// encryptedPeers returns the peers that need WireGuard: for all packets, or for a common encrypted network. Both
 // sides agree on that, since each knows the other's containers on its own networks.
 func (s State) encryptedPeers() []Peer {
 	encrypted, on := map[uint32]bool{}, map[netip.Addr]bool{}
@@ -232,7 +242,7 @@ func (s State) encryptedPeers() []Peer {
 			on[e.Node] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(s.Peers), func(p Peer) bool { return !on[p.Addr] })
+	return slices.DeleteFunc(slices.Clone(s.Peers), func(p Peer) bool { return !on[p.Addr] && !p.pair.usesWireGuard() })
 }
 
 // encrypted reports whether the network's packets never travel in the clear.
@@ -248,6 +258,41 @@ func (n Network) Precedence() int {
 
 // tunnelled reports whether the network's packets take the tunnel to every peer.
 func (n Network) tunnelled() bool { return n.Mesh || n.Transport == TransportVXLAN }
+
+// bare reports whether the network's packets to a peer are sent into WireGuard as they are. WireGuard finds the peer by their addresses,
+// and routed ranges are unique only among encrypted networks. So the other networks with a router need the tunnel inside WireGuard.
+func (n Network) bare(p Peer) bool {
+	return !n.Mesh && (n.encrypted() || p.pair.Encrypts && !n.hasRouter())
+}
+
+// inside reports whether the network's packets to a peer take the tunnel inside WireGuard.
+func (n Network) inside(p Peer) bool { return (n.encrypted() || p.pair.Encrypts) && !n.bare(p) }
+
+// networksByVNI returns the networks by their VNIs.
+func (s State) networksByVNI() map[uint32]Network {
+	networks := make(map[uint32]Network, len(s.Networks))
+	for _, n := range s.Networks {
+		networks[n.VNI] = n
+	}
+	return networks
+}
+
+// peersByAddr returns the peers by their addresses.
+func (s State) peersByAddr() map[netip.Addr]Peer {
+	peers := make(map[netip.Addr]Peer, len(s.Peers))
+	for _, p := range s.Peers {
+		peers[p.Addr] = p
+	}
+	return peers
+}
+
+// underlay returns the address that packets to the peer are sent to at first.
+func (p Peer) underlay() netip.Addr {
+	if len(p.Endpoints) > 0 {
+		return p.Endpoints[0]
+	}
+	return p.Addr
+}
 
 // limitMTU returns a path's MTU, or the network's own if that is less.
 func (n Network) limitMTU(mtu int) int {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
@@ -28,9 +29,9 @@ func (o *Overlay) Drops() (map[string]uint64, error) {
 
 // Differences compares the kernel with a state and changes neither.
 func (o *Overlay) Differences(s State) ([]Difference, error) {
-	s = o.cfg.complete(s)
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	s = o.pairs.resolve(o.cfg.complete(s))
 	host, err := o.host(s, true)
 	if err != nil {
 		return nil, err
@@ -92,24 +93,36 @@ func mapOf(o object.Key) string {
 	}
 }
 
-// Transports counts the peers by how packets to them travel, on networks without
-// a transport of their own, and the peers that encrypted networks lead to.
+// Transports counts the peers by how packets to them travel on networks without a transport of their own. TransportWireGuard also
+// counts those that only encrypted networks lead to.
 func (o *Overlay) Transports() map[Transport]int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	s := o.desired()
 	out := map[Transport]int{TransportVXLAN: 0, TransportDirect: 0, TransportWireGuard: 0}
-	for obj := range o.current {
-		switch obj.(type) {
-		case object.Peer, object.Node:
-			out[TransportVXLAN]++
-		case object.Cipher:
-			out[TransportWireGuard]++
-		case object.Direct:
+	for _, p := range s.Peers {
+		switch {
+		case p.pair.Encrypts:
+		case o.current[object.Direct{Addr: datapath.AddrOf(p.Addr)}] != nil:
 			out[TransportDirect]++
-			out[TransportVXLAN]--
+		default:
+			out[TransportVXLAN]++
+		}
+	}
+	host := o.encryption.lastHost()
+	for _, p := range s.encryptedPeers() {
+		if host.deviceTo(p) != 0 {
+			out[TransportWireGuard]++
 		}
 	}
 	return out
+}
+
+// AcceptsPlain reports whether this node accepts the plain tunnel from any peer.
+func (o *Overlay) AcceptsPlain() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.ContainsFunc(o.desired().Peers, func(p Peer) bool { return !p.pair.sealed() })
 }
 
 // TunnelLimit returns the largest packet in bytes that the tunnel takes to every peer, or
@@ -129,12 +142,13 @@ func (o *Overlay) Keys() ([]wireguard.PublicKey, <-chan struct{}) {
 	return o.encryption.announced(), o.encryption.changed
 }
 
-// EncryptedPeer is the state of encryption between this node and a peer that it shares
-// encrypted networks with.
+// EncryptedPeer is the state of WireGuard between this node and a peer that needs it.
 type EncryptedPeer struct {
 	ID   string
 	Addr netip.Addr
 	Down bool
+	// Pending says that all packets to the peer should be encrypted, and are not yet.
+	Pending bool
 	// Epoch is the epoch of the keys that packets to the peer are encrypted with. It is valid if Keyed is set.
 	Epoch uint64
 	Keyed bool
@@ -151,18 +165,29 @@ func (o *Overlay) EncryptedPeers() []EncryptedPeer {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s := o.desired()
-	host := hostInfo{wireguard: o.encryption.devices, keys: o.encryption.ring.Public()}
+	host := o.encryption.lastHost()
 	var out []EncryptedPeer
 	for _, p := range s.encryptedPeers() {
-		e := EncryptedPeer{ID: p.ID, Addr: p.Addr, Down: p.Down}
-		used := host.deviceTo(p)
-		for _, own := range host.keys {
-			device := host.wireguard[wireguard.DeviceName(own.Epoch)]
-			if key, common := p.key(own.Epoch); common && used != 0 && device.ifindex == used {
-				e.Epoch, e.Keyed, e.Status = own.Epoch, true, device.peers[key.Key]
-			}
-		}
-		out = append(out, e)
+		out = append(out, host.describe(p))
 	}
 	return out
+}
+
+func (h hostInfo) describe(p Peer) EncryptedPeer {
+	e := EncryptedPeer{ID: p.ID, Addr: p.Addr, Down: p.Down, Pending: p.Protection == ProtectionEncrypted && !p.pair.Encrypts}
+	used := h.deviceTo(p)
+	for _, own := range h.keys {
+		device := h.wireguard[wireguard.DeviceName(own.Epoch)]
+		if key, common := p.key(own.Epoch); common && used != 0 && device.ifindex == used {
+			e.Epoch, e.Keyed, e.Status = own.Epoch, true, device.peers[key.Key]
+		}
+	}
+	return e
+}
+
+// WireGuardPort returns the first of the two ports that this node has last used, also before a restart. It is zero without keys.
+func (o *Overlay) WireGuardPort() uint16 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.encryption.ring.Port()
 }

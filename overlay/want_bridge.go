@@ -35,6 +35,7 @@ func wantBridge(s State, host hostInfo) object.Set {
 	}
 	wantMasquerade(w, s)
 	wantForwarded(w, s, host)
+	wantInside(w, s, host)
 	wantOpen(w, s, host)
 	if host.active && host.tunnel != 0 {
 		wantTunnelRoutes(w, s, host)
@@ -98,7 +99,7 @@ func wantTunnelRoutes(w object.Set, s State, host hostInfo) {
 			case !n.Mesh:
 				w[object.Hop{Key: link.HopKey{Table: link.Table, To: subnet.Masked()}}] = link.Hop{}
 			case !n.encrypted():
-				wantReturnRoutes(w, s.Peers, n.VNI, subnet.Addr().Is6(), host)
+				wantReturnRoutes(w, s, n.VNI, subnet.Addr().Is6(), host)
 			}
 		}
 	}
@@ -111,7 +112,12 @@ func wantTunnelRoutes(w object.Set, s State, host hostInfo) {
 	for _, p := range s.Peers {
 		if p.Addr.IsValid() {
 			mark := host.marks[tunnelAddr(p.Addr)]
-			w[object.Node{Addr: tunnelAddr(p.Addr)}] = mark
+			if !p.pair.sealed() {
+				w[object.Node{Addr: tunnelAddr(p.Addr)}] = mark
+			}
+			if p.pair.usesWireGuard() {
+				w[object.Node{Addr: insideAddr(p.ID)}] = mark
+			}
 			if !p.Down && !p.Silent {
 				w[object.Up{Mark: mark}] = object.Present{}
 			}
@@ -119,48 +125,45 @@ func wantTunnelRoutes(w object.Set, s State, host hostInfo) {
 	}
 }
 
-// remoteHops returns a function that gives the route to a container of another node. It gives none if the network
-// is encrypted and there is no key for the node yet. The tunnel inside WireGuard, for an encrypted mesh network,
-// exists with DriverEBPF only.
+// remoteHops returns a function that gives the route to a container of another node. It gives none if the packets must be encrypted and
+// there is no key for the node yet. A mesh network that is itself encrypted needs DriverEBPF, since the rules cannot tell it from others.
 func remoteHops(s State, host hostInfo) func(Endpoint) (link.Hop, bool) {
-	networks, devices := map[uint32]Network{}, map[netip.Addr]int{}
-	for _, n := range s.Networks {
-		networks[n.VNI] = n
-	}
-	for _, p := range s.encryptedPeers() {
-		devices[p.Addr] = host.deviceTo(p)
-	}
+	networks, peers := s.networksByVNI(), s.peersByAddr()
 	return func(e Endpoint) (link.Hop, bool) {
+		p, known := peers[e.Node]
 		switch n := networks[e.VNI]; {
-		case !e.Node.IsValid() || e.Node == s.Local || n.encrypted() && n.Mesh:
+		case !known || !e.Node.IsValid() || n.encrypted() && n.Mesh:
 			return link.Hop{}, false
-		case n.encrypted():
-			return link.Hop{Ifindex: devices[e.Node], Sealed: true}, devices[e.Node] != 0
+		case n.bare(p):
+			return link.Hop{Ifindex: host.deviceTo(p), Sealed: true}, host.deviceTo(p) != 0
 		}
-		return host.tunnelTo(e.Node, e.VNI), true
+		return host.tunnelTo(s, p, e.VNI), true
 	}
 }
 
 // wantReturnRoutes routes answers to connections that entered the cluster at another node back to that node.
-func wantReturnRoutes(w object.Set, peers []Peer, vni uint32, v6 bool, host hostInfo) {
+func wantReturnRoutes(w object.Set, s State, vni uint32, v6 bool, host hostInfo) {
 	everywhere := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	if v6 {
 		everywhere = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	}
-	for _, p := range peers {
+	for _, p := range s.Peers {
 		if !p.Addr.IsValid() {
 			continue
 		}
 		mark := host.marks[tunnelAddr(p.Addr)]
 		w[object.Rule{Rule: link.MarkRule(v6, mark)}] = object.Present{}
-		w[object.Hop{Key: link.HopKey{Table: mark, To: everywhere}}] = host.tunnelTo(p.Addr, vni)
+		w[object.Hop{Key: link.HopKey{Table: mark, To: everywhere}}] = host.tunnelTo(s, p, vni)
 	}
 }
 
-// tunnelTo returns the route through the tunnel to a node.
-func (h hostInfo) tunnelTo(node netip.Addr, vni uint32) link.Hop {
-	hop := link.Hop{Ifindex: h.tunnel, Node: tunnelAddr(node), VNI: vni}
-	if h.source.BitLen() == node.BitLen() {
+// tunnelTo returns the route of a network through the tunnel to a peer, which may be inside WireGuard.
+func (h hostInfo) tunnelTo(s State, p Peer, vni uint32) link.Hop {
+	hop := link.Hop{Ifindex: h.tunnel, Node: tunnelAddr(p.Addr), VNI: vni}
+	switch {
+	case p.pair.Encrypts:
+		hop.From, hop.Node = insideEnds(s, p)
+	case h.source.BitLen() == p.Addr.BitLen():
 		hop.From = h.source
 	}
 	return hop

@@ -18,6 +18,7 @@ func wantEBPF(s State, host hostInfo) object.Set {
 	wantRemoteRanges(w, s)
 	wantDirect(w, s, host)
 	wantOutput(w, s, host)
+	wantInside(w, s, host)
 	wantEncryption(w, s, host)
 	wantAccept(w, s, host)
 	wantOpen(w, s, host)
@@ -83,9 +84,8 @@ func wantScrubbed(w object.Set, host hostInfo) {
 
 // wantAddresses adds which node has which address, and who may send tunnelled packets.
 func wantAddresses(w object.Set, s State) {
-	networks := map[uint32]Network{}
+	networks, peers := s.networksByVNI(), s.peersByAddr()
 	for _, n := range s.Networks {
-		networks[n.VNI] = n
 		for _, subnet := range n.Subnets {
 			w[object.Subnet{Key: datapath.SubnetKeyOf(subnet)}] = n.VNI
 		}
@@ -94,24 +94,36 @@ func wantAddresses(w object.Set, s State) {
 		if !e.Node.IsValid() || e.Node == s.Local {
 			continue
 		}
-		w[object.Endpoint{Key: datapath.EndpointKey{VNI: e.VNI, Addr: datapath.AddrOf(e.Addr)}}] = remoteEndpoint(networks[e.VNI], e)
+		key := datapath.EndpointKey{VNI: e.VNI, Addr: datapath.AddrOf(e.Addr)}
+		w[object.Endpoint{Key: key}] = remoteEndpoint(networks[e.VNI], peers[e.Node], e)
 	}
 	for _, g := range s.gateways() {
 		w[object.Endpoint{Key: datapath.EndpointKey{VNI: g.vni, Addr: datapath.AddrOf(g.addr)}}] = datapath.HostEndpoint()
 	}
 	for _, p := range s.Peers {
 		if p.Addr.IsValid() {
-			w[object.Peer{Addr: datapath.AddrOf(p.Addr)}] = object.Present{}
+			w[object.Peer{Addr: datapath.AddrOf(p.Addr)}] = peerFlags(p.pair)
 		}
 	}
 }
 
-func remoteEndpoint(n Network, e Endpoint) datapath.Endpoint {
+func peerFlags(p pair) object.PeerFlags {
+	flags := datapath.PeerKnown
+	if p.Encrypts {
+		flags |= datapath.PeerEncrypt
+	}
+	if p.sealed() {
+		flags |= datapath.PeerSealed
+	}
+	return object.PeerFlags(flags)
+}
+
+func remoteEndpoint(n Network, p Peer, e Endpoint) datapath.Endpoint {
 	switch {
-	case n.tunnelled():
-		return datapath.TunnelEndpoint(e.Node)
-	case n.encrypted():
+	case n.bare(p):
 		return datapath.EncryptedEndpoint(e.Node)
+	case n.tunnelled() || n.inside(p):
+		return datapath.TunnelEndpoint(e.Node)
 	}
 	return datapath.RemoteEndpoint(e.Node)
 }
@@ -164,7 +176,7 @@ func switchOn(w object.Set, switches uint32) {
 	w[object.Switches{}] = others | switches
 }
 
-// wantEncryption adds the objects that route packets into and out of WireGuard devices.
+// wantEncryption adds the objects that route packets into and out of WireGuard devices. It follows wantInside.
 func wantEncryption(w object.Set, s State, host hostInfo) {
 	for _, n := range s.Networks {
 		switch {
@@ -177,20 +189,24 @@ func wantEncryption(w object.Set, s State, host hostInfo) {
 	for _, d := range host.wireguard {
 		w[object.Hook{Hook: datapath.Hook{Program: datapath.Decrypted, Ifindex: d.ifindex}}] = object.Present{}
 	}
-	inside := s.mesh().encrypted()
+	inside, inside6 := s.needsInside(), needsInside6(s, host)
 	for _, p := range s.encryptedPeers() {
 		ifindex := host.deviceTo(p)
 		if ifindex == 0 || !p.Addr.IsValid() {
 			continue
 		}
-		c := datapath.Cipher{Ifindex: uint32(ifindex)}
+		c, node := datapath.Cipher{Ifindex: uint32(ifindex)}, datapath.AddrOf(p.Addr)
 		if inside {
-			at := insideAddr(p.ID)
-			c.Inside = datapath.AddrOf(at)
-			w[object.Inside{Addr: c.Inside}] = datapath.AddrOf(p.Addr)
-			w[object.InsideRoute{To: at}] = link.Route{Ifindex: ifindex, Source: insideAddr(s.ID)}
+			w[object.Inside{Addr: datapath.AddrOf(insideAddr(p.ID))}] = node
 		}
-		w[object.Cipher{Addr: datapath.AddrOf(p.Addr)}] = c
+		if inside6 {
+			w[object.Inside{Addr: datapath.AddrOf(insideAddr6(p.ID))}] = node
+			w[object.InsideRoute{To: insideAddr6(p.ID)}] = link.Route{Ifindex: ifindex, Source: insideAddr6(s.ID)}
+		}
+		if _, to := insideEnds(s, p); w[object.InsideRoute{To: to}] != nil {
+			c.Inside = datapath.AddrOf(to)
+		}
+		w[object.Cipher{Addr: node}] = c
 	}
 }
 

@@ -100,7 +100,9 @@ func labUp(name *string) *cobra.Command {
 	cmd.Flags().BoolVar(&o.EngineSwarm, "beside-swarm", false, "Create a Docker swarm of the engines first, and a swarm of meshd beside it")
 	cmd.Flags().BoolVar(&o.IPv6Only, "ipv6-underlay", false, "Give the nodes only IPv6 addresses (default IPv4 and IPv6)")
 	cmd.Flags().BoolVar(&o.Internet, "internet", false, "Let the nodes reach what this machine reaches, for example to pull images")
+	cmd.Flags().BoolVar(&o.Trusted, "trusted", false, "Make the lab's subnet a trusted one, so that the nodes do not encrypt their traffic")
 	cmd.Flags().BoolVar(&o.Bare, "bare", false, "Only start the nodes, do not create a swarm")
+	cmd.MarkFlagsMutuallyExclusive("trusted", "bare")
 	return cmd
 }
 

@@ -42,6 +42,7 @@ func nodeAdd(dockerCLI command.Cli) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.Flags().StringVar(&o.Package, "package", "", "`File` or URL of the .deb or .rpm of meshd to install there")
+	cmd.Flags().StringVar(&o.AdvertiseAddr, "advertise-addr", "", "`Address` or interface at which other nodes reach the new one")
 	cmd.Flags().BoolVar(&o.Manager, "manager", false, "Add them as managers")
 	cmd.Flags().BoolVar(&o.BesideSwarm, "beside-swarm", false, "Let meshd work there beside a Docker swarm (default if it does so on this manager)")
 	return cmd
@@ -88,6 +89,7 @@ func nodeUpgrade(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().StringVar(&o.User, "user", "", "`User` on the nodes: root, or one who may use sudo without a password (default: that of the label, the context or your ssh configuration, then root)")
 	cmd.Flags().BoolVar(&o.Check, "check", false, "Only check the cluster; exit with 3 if it is not ready, or a changed default affects it")
 	cmd.Flags().BoolVar(&o.Force, "force", false, "Upgrade even if a changed default affects the cluster")
+	cmd.Flags().StringVar(&o.Trusted, trustedFlag, "", trustedHelp)
 	cmd.MarkFlagsOneRequired("package", "check")
 	cmd.MarkFlagsMutuallyExclusive("check", "force")
 	return cmd

@@ -38,6 +38,9 @@ func setupCommand(dockerCLI command.Cli) *cobra.Command {
 			if len(join.RemoteAddrs) > 0 != (join.JoinToken != "") {
 				return errors.New("--join and --token belong together")
 			}
+			if join.AdvertiseAddr != "" && len(join.RemoteAddrs) == 0 {
+				return errors.New("--advertise-addr needs --join")
+			}
 			if join.JoinToken == "-" {
 				token, err := input.ReadAtMost(dockerCLI.In(), "the join token", input.MaxPassphrase)
 				if err != nil {
@@ -61,6 +64,8 @@ func setupCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().BoolVar(&o.BesideSwarm, "beside-swarm", false, "Let meshd work beside the Docker swarm that this machine is in, on other ports")
 	cmd.Flags().StringSliceVar(&join.RemoteAddrs, "join", nil, "Join the swarm of the manager at this `address` afterwards; needs --token")
 	cmd.Flags().StringVar(&join.JoinToken, "token", "", "Join `token` of that swarm, or \"-\" to read it from standard input")
+	cmd.Flags().StringVar(&join.AdvertiseAddr, "advertise-addr", "",
+		"`Address` or interface at which other nodes reach this one; needs --join")
 	cmd.MarkFlagsMutuallyExclusive("undo", "dry-run")
 	cmd.MarkFlagsMutuallyExclusive("undo", "join")
 	cmd.MarkFlagsMutuallyExclusive("undo", "beside-swarm")

@@ -26,6 +26,7 @@ func extendSwarm(dockerCLI command.Cli, commands []*cobra.Command) {
 	swarm.RemoveCommand(dockercmd.Find(swarm.Commands(), "init"), dockercmd.Find(swarm.Commands(), "join-token"), dockercmd.Find(swarm.Commands(), "update"))
 	swarm.AddCommand(initCommand(dockerCLI), joinTokenCommand(dockerCLI), updateCommand(dockerCLI), levelCommand(dockerCLI), rotateKeysCommand(dockerCLI), backupCommand(dockerCLI), backupsCommand(dockerCLI), restoreCommand(dockerCLI))
 	swarm.AddCommand(reconnectCommand(dockerCLI))
+	dockercmd.Find(commands, "network").AddCommand(encryptCommand(dockerCLI))
 }
 
 // dockerSwarmCommand returns a subcommand of Docker's `swarm`, with meshd's default in its help.
@@ -41,16 +42,33 @@ func joinTokenCommand(dockerCLI command.Cli) *cobra.Command {
 	return dockerSwarmCommand(nodes.JoinCLI{Cli: dockerCLI}, "join-token")
 }
 
-// initCommand returns Docker's `swarm init` with the flag --encrypt. Docker's command cannot set labels.
+const (
+	trustedFlag = "trusted-subnets"
+	trustedHelp = "Comma-separated `subnets` in which two nodes do not encrypt their traffic, or \"none\""
+)
+
+// initCommand returns Docker's `swarm init` with the flags for encryption. Docker's command cannot set labels.
 func initCommand(dockerCLI command.Cli) *cobra.Command {
 	there := &dockercmd.CLI{Cli: nodes.JoinCLI{Cli: dockerCLI}}
 	cmd := dockerSwarmCommand(there, "init")
 	run := cmd.RunE
-	which := cmd.Flags().String("encrypt", "", `Which networks are encrypted: those with "--opt encrypted" ("opt-in"), or also the ingress network and all others ("all") (default: setting of the node's daemon)`)
+	which := cmd.Flags().String("encrypt", "", `Which networks stay encrypted in trusted subnets: those with "--opt encrypted" ("opt-in"), `+
+		`or also the ingress network and all others ("all") (default: setting of the node's daemon)`)
+	trusted := cmd.Flags().String(trustedFlag, "", trustedHelp)
 	cmd.MarkFlagsMutuallyExclusive("encrypt", "force-new-cluster")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		labels := map[string]string{}
 		if cmd.Flags().Changed("encrypt") {
-			there.API = dockercmd.EncryptingAPI{APIClient: dockerCLI.Client(), Which: *which}
+			if *which != "all" && *which != "opt-in" {
+				return fmt.Errorf("--encrypt %q: want all or opt-in", *which)
+			}
+			labels[label.Encrypt] = *which
+		}
+		if *trusted != "" {
+			labels[label.Trusted] = *trusted
+		}
+		if len(labels) > 0 {
+			there.API = dockercmd.LabellingAPI{APIClient: dockerCLI.Client(), Labels: labels}
 		}
 		return run(cmd, args)
 	}
@@ -77,6 +95,8 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 	labels["metadata"], labels["old-ports"] = label.Metadata, label.OldPorts
 	cmd.Flags().String("metadata", "", `Whether tasks reach the cloud's metadata service only with a rule ("restricted"), or always ("open")`)
 	cmd.Flags().String("old-ports", "", `Whether ports from before release 0.8 still pass the nodes' firewalls: "keep" or "close"`)
+	labels[trustedFlag] = label.Trusted
+	cmd.Flags().String(trustedFlag, "", trustedHelp)
 	roots := cmd.Flags().String("acme-roots", "", "File of PEM certificates that the directory's own one is checked with (default those of the system)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		added := map[string]string{}
@@ -92,6 +112,9 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 				added[label] = f.Value.String()
 			}
 		})
+		if value, given := added[label.Trusted]; given && value == "" { // managers take an empty label for one that a client has dropped
+			added[label.Trusted] = label.NoneTrusted
+		}
 		if len(added) > 0 {
 			there.API = dockercmd.LabellingAPI{APIClient: dockerCLI.Client(), Labels: added}
 		}
@@ -128,8 +151,8 @@ func reconnectCommand(dockerCLI command.Cli) *cobra.Command {
 func rotateKeysCommand(dockerCLI command.Cli) *cobra.Command {
 	var every time.Duration
 	cmd := &cobra.Command{
-		Use: "rotate-keys [--every DURATION]", Short: "Rotate the keys of encrypted networks on all nodes", Args: cli.NoArgs,
-		Long: "Rotate the keys of encrypted networks on all nodes. Each node creates its own key. Two nodes switch when both have\n" +
+		Use: "rotate-keys [--every DURATION]", Short: "Rotate the WireGuard keys of all nodes", Args: cli.NoArgs,
+		Long: "Rotate the WireGuard keys of all nodes. Each node creates its own key. Two nodes switch when both have\n" +
 			"their new keys, so no packet is lost. By default, keys are rotated automatically every day.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			query := url.Values{}
@@ -170,4 +193,21 @@ func levelCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().BoolVar(&release, "release", false, "Let the level rise again")
 	cmd.MarkFlagsMutuallyExclusive("hold", "release")
 	return cmd
+}
+
+func encryptCommand(dockerCLI command.Cli) *cobra.Command {
+	return &cobra.Command{
+		Use: "encrypt NETWORK", Short: "Encrypt a network also within trusted subnets", Args: cli.ExactArgs(1),
+		Long: "Encrypt a network also within trusted subnets, as if it had been created with \"--opt encrypted\". Its tasks keep running.\n" +
+			"This cannot be undone.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			request := report.EncryptRequest{Network: args[0]}
+			if err := meshapi.New(dockerCLI.Client()).Post(cmd.Context(), report.EncryptPath, request, nil); err != nil {
+				return err
+			}
+			_, err := fmt.Fprintln(dockerCLI.Out(), args[0])
+			return err
+		},
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
 }

@@ -118,7 +118,9 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 	flags.BoolVar(&cfg.BypassFirewall, "bypass-firewall", false, "let published ports ignore the host's INPUT rules")
 	flags.StringVar(&cfg.PublishOn, "publish-on", "", "`list` of interfaces, addresses and prefixes on which ports are published, unless their service has mesh.publish (default all)")
 	flags.StringVar(&cfg.HookDir, "hook-dir", meshd.DefaultHookDir, "`directory` of the programs that move floating IPs in a cloud")
-	flags.Func("encrypt", "`networks` to encrypt in a cluster that is created on this node: opt-in (those with --opt encrypted) or all", func(which string) error {
+	const encryptUsage = "`networks` to encrypt even in trusted subnets, in a cluster that is created on this node: " +
+		"opt-in (those with --opt encrypted) or all"
+	flags.Func("encrypt", encryptUsage, func(which string) error {
 		if cfg.Encrypt = which; which != "all" && which != "opt-in" {
 			return fmt.Errorf("want all or opt-in")
 		}

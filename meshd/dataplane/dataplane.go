@@ -43,6 +43,8 @@ type Config struct {
 		Set(overlay.State) error
 		TunnelLimit() int
 	}
+	// WireGuard is the same overlay. It is optional.
+	WireGuard WireGuard
 	// Policy enforces network policy; see enforce.Enforcer.
 	Policy interface {
 		Set(policy.State) error
@@ -91,8 +93,9 @@ type Dataplane struct {
 	ports          hostPorts
 	routes         hostRoutes
 	wake           chan struct{}
-	// compiler is used by Run only.
-	compiler plan.Compiler
+	// compiler and portChecked are used by Run only. portChecked says that no other program had the ports of WireGuard.
+	compiler    plan.Compiler
+	portChecked bool
 
 	mu   sync.Mutex
 	self Identity
@@ -133,10 +136,12 @@ func New(cfg Config) *Dataplane {
 type Identity struct {
 	NodeID string
 	// Addr and Port are the address that peers send overlay traffic to.
-	Addr netip.Addr
-	Port uint16
-	// WireGuardPort is the first of the two ports for encrypted networks.
-	WireGuardPort uint16
+	Addr       netip.Addr
+	Port       uint16
+	GossipPort uint16
+	// WireGuardPort is the first of WireGuard's two ports. The node takes others if these are in use, unless FixedWireGuardPort is set.
+	WireGuardPort      uint16
+	FixedWireGuardPort bool
 }
 
 // Join sets the identity of this node. The kernel's configuration does not change until the first view.
@@ -178,11 +183,17 @@ func (d *Dataplane) Mask(dead, doubted map[string]bool) {
 	d.applySoon()
 }
 
-// Masked returns the nodes that Mask removed.
+// Masked returns the nodes that Mask removed, and those behind NAT to which there is no path.
 func (d *Dataplane) Masked() map[string]bool {
+	unreached, _ := d.unreached()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.dead
+	if len(unreached) == 0 {
+		return d.dead
+	}
+	all := maps.Clone(unreached)
+	maps.Copy(all, d.dead)
+	return all
 }
 
 // doubts returns the doubted nodes if the cluster has floating addresses, which promise that the last node still serves.
@@ -252,11 +263,13 @@ func (d *Dataplane) Run(ctx context.Context) error {
 	if d.cfg.Resetter != nil {
 		defer d.cfg.Resetter.Wait()
 	}
+	_, reachChanged := d.unreached()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-d.wake:
+		case <-reachChanged:
 		case <-timer.C:
 			d.machineChanged.Store(true)
 		}
@@ -302,8 +315,10 @@ func (d *Dataplane) apply(ctx context.Context) error {
 		d.cfg.Resetter.FollowDevices(in.VPN.Devices, out.IPVS.Clients)
 	}
 	_ = d.cfg.Policy.Set(out.Policy) // Settle returns the same error
+	out.Overlay.WireGuardPort = d.wireGuardPort(self, out.IPVS)
 	if err := d.cfg.Overlay.Set(out.Overlay); err != nil {
-		errs = append(errs, fmt.Errorf("overlay: %w", explainPorts(self, out.Overlay, err)))
+		d.portChecked = false
+		errs = append(errs, fmt.Errorf("overlay: %w", explainPorts(out.Overlay, err)))
 	}
 	out.IPVS.TunnelLimit = d.cfg.Overlay.TunnelLimit()
 	if err := d.cfg.Balancer.Set(out.IPVS); err != nil {
@@ -370,7 +385,7 @@ func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.
 	aliases, gates, trialPort := d.aliases, d.gates, d.trialPort
 	d.mu.Unlock()
 	return plan.Input{
-		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, WireGuardPort: self.WireGuardPort, KeyEpoch: view.KeyEpoch,
+		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, GossipPort: self.GossipPort, Encryption: view.Encryption,
 		Nodes: view.Nodes, Dead: d.Masked(), Doubted: d.doubts(view), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
 		Enforcing: d.cfg.Policy.Active(), Floating: floating.interfaces, Holders: floating.holders, HTTP: proxy.HTTP, HTTPS: proxy.HTTPS,

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/gossip"
 )
 
@@ -43,10 +44,10 @@ func (l *Liveness) Learn(v agent.View) {
 		l.cfg.Logger.Error("invalid gossip keys from managers", "error", err)
 	}
 	var members []gossip.Member
+	self := protocol.NodeByID(v.Nodes, l.cfg.NodeID)
 	for _, n := range v.Nodes {
-		members = append(members, gossip.Member{
-			ID: n.ID, Addr: netip.AddrPortFrom(n.DataAddr, l.cfg.Addr.Port()), GivenUp: n.Down, Serves: n.Responds, Leaving: n.Stopping,
-		})
+		addr := netip.AddrPortFrom(v.Encryption.GossipAddr(self, n), l.cfg.Addr.Port())
+		members = append(members, gossip.Member{ID: n.ID, Addr: addr, GivenUp: n.Down, Serves: n.Responds, Leaving: n.Stopping})
 	}
 	l.gossip.SetSeeds(members)
 }

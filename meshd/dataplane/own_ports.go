@@ -1,17 +1,15 @@
 package dataplane
 
 import (
-	"slices"
-
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/overlay"
 )
 
 // explainPorts returns an error of the overlay with the text of its cause, if that is another program or device on a port that s needs.
-func explainPorts(self Identity, s overlay.State, err error) error {
-	cause := machine.DataPathInUse(self.Port)
-	if cause == nil && slices.ContainsFunc(s.Networks, func(n overlay.Network) bool { return n.Transport == overlay.TransportWireGuard }) {
-		cause = machine.WireGuardInUse(self.WireGuardPort)
+func explainPorts(s overlay.State, err error) error {
+	cause := machine.DataPathInUse(s.VXLANPort)
+	if cause == nil && len(s.Peers) > 0 {
+		cause = machine.WireGuardInUse(s.WireGuardPort)
 	}
 	if cause == nil {
 		return err

@@ -21,6 +21,10 @@ type Connection struct {
 	Arrived overlay.Arrival
 	// Encrypted describes those that came through WireGuard. It is nil if this node sent none itself.
 	Encrypted *overlay.Arrival `json:",omitempty"`
+	// Sealed says that the two nodes use no plain tunnel, so that nothing has Arrived. Inside says that gossip takes WireGuard too.
+	Sealed, Inside bool `json:",omitempty"`
+	// BothOutbound says that they are behind different routers, and that nobody can call either.
+	BothOutbound bool `json:",omitempty"`
 }
 
 // MergeReports updates reports with connections that a later examination found working.
@@ -41,7 +45,8 @@ func MergeReports(reports, later []Report) {
 			case seen:
 				have.merge(w)
 			case trimmed: // the connection works, so the report left it out
-				have.merge(Connection{Arrived: overlay.Arrival{Small: true, Full: true}})
+				whole := overlay.Arrival{Small: true, Full: true}
+				have.merge(Connection{Arrived: whole, Encrypted: &whole})
 			}
 		}
 	}
@@ -51,6 +56,8 @@ func (w *Connection) merge(now Connection) {
 	w.Arrived = either(w.Arrived, now.Arrived)
 	if w.Encrypted != nil && now.Encrypted != nil {
 		w.Encrypted = new(either(*w.Encrypted, *now.Encrypted))
+	} else if w.Sealed {
+		w.Encrypted = cmp.Or(w.Encrypted, now.Encrypted)
 	} else {
 		w.Encrypted = nil // the containers that it needs have come or gone
 	}
@@ -70,9 +77,12 @@ func either(a, b overlay.Arrival) overlay.Arrival {
 }
 
 func (w *Connection) open() bool {
-	return w.Control == "" && w.GossipTCP == "" && w.GossipUDP == "" && w.Arrived.Full && !w.Arrived.LosesTCP &&
-		(w.Encrypted == nil || w.Encrypted.Full)
+	tunnel := w.Arrived.Full && !w.Arrived.LosesTCP || w.Sealed && w.Encrypted != nil
+	return w.Control == "" && w.GossipTCP == "" && w.GossipUDP == "" && tunnel && (w.Encrypted == nil || w.Encrypted.Full)
 }
+
+// lacksSession reports whether the two nodes need a WireGuard session, and have none.
+func (w *Connection) lacksSession() bool { return w.Sealed && w.Encrypted == nil }
 
 // maxFailing is the number of failing connections that Trim keeps for each node.
 const maxFailing = 100

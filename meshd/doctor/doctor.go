@@ -184,13 +184,17 @@ func Encryption(sessions []Session, now time.Time) (out []Finding) {
 		case !s.Keyed:
 			out = append(out, problem(check, "see the other findings and journalctl -u meshd on both nodes",
 				"no WireGuard session with %s: this node has no WireGuard device, or has not received that node's key", s.Name))
+		case s.Pending:
+			out = append(out, problem(check, fmt.Sprintf("open UDP port %d between them, and the other of WireGuard's two ports; "+
+				"or trust their network: meshctl swarm update --trusted-subnets SUBNET", s.Endpoint.Port()),
+				"traffic to %s is not encrypted yet: WireGuard's handshakes with %s get no response", s.Name, s.Endpoint))
 		default:
 			out = append(out, problem(check, fmt.Sprintf("solve problems with the address or the ports of both nodes first; if there are none, open UDP port %d between them, and the other of WireGuard's two ports", s.Endpoint.Port()),
 				"no WireGuard session with %s: handshakes with %s get no response", s.Name, s.Endpoint))
 		}
 	}
 	if len(sessions) > 0 && len(out) == 0 {
-		out = append(out, passed(check, "WireGuard sessions with all %d nodes in encrypted networks", len(sessions)))
+		out = append(out, passed(check, "WireGuard sessions with all %d nodes that need one", len(sessions)))
 	}
 	return out
 }

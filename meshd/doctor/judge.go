@@ -20,7 +20,7 @@ func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 		}
 	}
 	var out []Finding
-	connections := 0
+	connections, sessions := 0, true
 	for _, r := range reports {
 		connections += r.Open
 		if r.Shut > 0 {
@@ -31,7 +31,7 @@ func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 			if !known {
 				continue // its own report has the reason
 			}
-			connections++
+			connections, sessions = connections+1, sessions && !w.lacksSession()
 			back, listed := ways[[2]string{w.Peer, r.Node}]
 			if !listed && peer.Open > 0 { // Trim has removed it, since it works
 				back.Encrypted = &overlay.Arrival{Small: true, Full: true}
@@ -39,7 +39,7 @@ func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 			out = append(out, pair{r.Name(), peer.Name(), w, back, tunnelPort, gossipPort}.findings()...)
 		}
 	}
-	if len(out) == 0 && connections > 0 {
+	if len(out) == 0 && connections > 0 && sessions { // otherwise the nodes' own findings have the cause
 		out = append(out, passed("ways", "all %d connections between nodes work: control, gossip, overlay", connections))
 	}
 	slices.SortStableFunc(out, func(a, b Finding) int { return cmp.Compare(a.Check, b.Check) })
@@ -67,8 +67,11 @@ type pair struct {
 
 // findings evaluates own: which ports of the peer the node reached, and which packets arrived from the peer.
 func (p pair) findings() []Finding {
+	if p.own.BothOutbound && p.own.lacksSession() && p.node <= p.peer {
+		return []Finding{LinkFault{Kind: FaultRouters}.Finding(p.node, p.peer)}
+	}
 	out := p.ports()
-	if !unreached(p.back, p.own) { // or the peer's findings have the cause
+	if !p.own.Sealed && !unreached(p.back, p.own) { // or the peer's findings have the cause
 		out = append(out, p.tunnel()...)
 	}
 	return append(out, p.wireGuard()...)
@@ -77,7 +80,8 @@ func (p pair) findings() []Finding {
 // unreached reports whether there is no sign that any packet of a node reaches a peer's address. own is the node's result, and back the
 // peer's.
 func unreached(own, back Connection) bool {
-	return own.GossipTCP != "" && own.GossipUDP != "" && !back.Arrived.Small && !back.Arrived.Full && !back.Arrived.Source.IsValid()
+	arrived := back.Arrived.Small || back.Arrived.Full || back.Arrived.Source.IsValid() || back.Sealed && back.Encrypted != nil
+	return own.GossipTCP != "" && own.GossipUDP != "" && !arrived
 }
 
 // samePorts is another possible reason why a node does not answer.
@@ -90,6 +94,9 @@ func (p pair) ports() (out []Finding) {
 	}
 	if p.own.Control != "" {
 		add("control", "check that meshd runs on "+p.peer+" and that this is its address (--advertise-addr); if so, open the TCP port for all nodes", "%s", p.own.Control)
+	}
+	if p.own.Inside && p.own.lacksSession() {
+		return out
 	}
 	if unreached(p.own, p.back) {
 		add("address", fmt.Sprintf("check that %s runs and has this address (--advertise-addr, --data-path-addr), and that routes or NAT deliver packets there; "+

@@ -19,6 +19,7 @@ const (
 	FaultMTU      FaultKind = "mtu"      // the largest ones are lost
 	FaultOffload  FaultKind = "offload"  // TCP is lost or damaged
 	FaultLoss     FaultKind = "loss"     // many packets are lost, in one direction or in both
+	FaultRouters  FaultKind = "routers"  // both nodes are outbound-only, and their routers let no handshake through
 )
 
 // LinkFault describes a fault of the path between the node that has found it and a peer. The zero value means that there is none.
@@ -75,7 +76,7 @@ func (f LinkFault) Finding(node, peer string) Finding {
 		from, to = node, peer
 	}
 	check, says, advice := f.explain(from, to)
-	if f.Kind == FaultLoss {
+	if f.Kind == FaultLoss || f.Kind == FaultRouters {
 		return problem(check, advice, "%s <-> %s: %s", node, peer, says)
 	}
 	return problem(check, advice, "%s -> %s: %s", from, to, says)
@@ -89,6 +90,9 @@ func (f LinkFault) explain(from, to string) (check, says, advice string) {
 				"ethtool -K INTERFACE tx-checksum-ip-generic off; VMware's network cards need that", from)
 	case FaultMTU:
 		return "MTU", f.explainMTU(), "set the MTU of all nodes' interfaces to what the network between them supports"
+	case FaultRouters:
+		return CheckEncryption, "both are behind routers that let no call in, so neither sends connections to the other's tasks",
+			"let one of the routers forward the ports of meshd to its node, or keep services that call each other at one of the two sites"
 	case FaultLoss:
 		return "loss", fmt.Sprintf("about %d %% of the probes get no response", f.Percent),
 			"look for an overloaded or faulty link between them: ip -s link on both machines shows errors and drops"
@@ -106,12 +110,14 @@ func (f LinkFault) explain(from, to string) (check, says, advice string) {
 }
 
 func (f LinkFault) explainSilence() (check, says, advice string) {
-	const where = "in the firewalls of both machines and of the network, and forward it if there is NAT"
 	if f.Encrypted {
+		const where = "in the firewalls of both machines and of the network, and forward it if there is NAT"
 		return CheckEncryption, fmt.Sprintf("no packet arrives through WireGuard at UDP port %d", f.Port),
 			fmt.Sprintf("open UDP port %d %s. The other of WireGuard's two ports needs the same", f.Port, where)
 	}
-	return "overlay", fmt.Sprintf("no tunnel packet arrives at UDP port %d", f.Port), fmt.Sprintf("open UDP port %d %s", f.Port, where)
+	return "overlay", fmt.Sprintf("no tunnel packet arrives at UDP port %d", f.Port),
+		fmt.Sprintf("open UDP port %d between the two nodes, in their firewalls and that of the network, but never to the internet. "+
+			"Nodes that encrypt do not need it: they do so outside of trusted subnets", f.Port)
 }
 
 func (f LinkFault) explainMTU() string {

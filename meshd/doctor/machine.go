@@ -35,6 +35,8 @@ type Config struct {
 	Installing bool
 	// BesideSwarm allows the engine to be in a Docker swarm.
 	BesideSwarm bool
+	// Sealed says that the node accepts the tunnel only inside WireGuard.
+	Sealed bool
 	// Forwarded are the addresses that NAT forwards to this machine.
 	Forwarded []netip.Addr
 }
@@ -48,7 +50,9 @@ func Machine(ctx context.Context, c Config) []Finding {
 			out = append(out, port(ctx, p))
 		}
 	}
-	out = append(out, exposure(c.Ports.DataPath, c.Forwarded))
+	if !c.Free && !c.Sealed {
+		out = append(out, exposure(c.Ports.DataPath, c.Forwarded))
+	}
 	return append(out, firewall(c.Ports)...)
 }
 
@@ -128,9 +132,10 @@ func wireGuard() Finding {
 	case errors.Is(err, os.ErrPermission):
 		return unseen("WireGuard", err)
 	case err != nil:
-		return problem("WireGuard", "modprobe wireguard, or modprobe tun for wireguard-go; only encrypted networks need it", "neither the kernel's WireGuard nor wireguard-go works: %v", err)
+		return problem("WireGuard", "modprobe wireguard, or modprobe tun for wireguard-go; nodes need it outside of trusted subnets",
+			"neither the kernel's WireGuard nor wireguard-go works: %v", err)
 	case !inKernel:
-		return passed("WireGuard", "wireguard-go, since the kernel has no WireGuard: encrypted networks need several times as much CPU")
+		return passed("WireGuard", "wireguard-go, since the kernel has no WireGuard: encryption needs several times as much CPU")
 	}
 	return passed("WireGuard", "supported by the kernel")
 }
@@ -304,13 +309,12 @@ func firewall(p ports.Ports) []Finding {
 
 // accept lists the ports that a firewall has to open between nodes.
 func accept(p ports.Ports) string {
-	var always, encrypted []string
+	var always []string
+	tunnel := ports.Port{Network: "udp", Number: p.DataPath}.String()
 	for _, l := range p.List() {
-		if l.For == ports.ForEncryption {
-			encrypted = append(encrypted, l.String())
-		} else {
+		if l.String() != tunnel {
 			always = append(always, l.String())
 		}
 	}
-	return fmt.Sprintf("accept %s and, for encrypted networks, %s from the nodes", strings.Join(always, ", "), strings.Join(encrypted, " and "))
+	return fmt.Sprintf("accept %s from the nodes, and %s only within trusted subnets", strings.Join(always, ", "), tunnel)
 }

@@ -14,22 +14,22 @@ func takenPort(check string, p ports.Port) Finding {
 	f := problem(check, "stop that program, or use another port: a swarm that is created here chooses one, except for control (--listen-addr)",
 		"it is in use by %s, and needed for %s", holder, p.For)
 	if p.For == ports.ForEncryption {
-		f.Level, f.Advice = OK, "a swarm that is created here chooses other ports; to join one with encrypted networks, start meshd with another --wireguard-port"
+		f.Level, f.Advice = OK, "meshd takes other ports, unless --wireguard-port names these"
 	}
 	return f
 }
 
-// OwnPorts reports the ports of a node in a swarm that another program or device has. encrypts says whether the node is on an encrypted
-// network. Without one it works without the ports for WireGuard.
+// OwnPorts reports the ports of a node in a swarm that another program or device has. encrypts says whether the node needs
+// WireGuard.
 func OwnPorts(p ports.Ports, encrypts bool) (out []Finding) {
 	var taken *machine.PortInUseError
 	if errors.As(machine.DataPathInUse(p.DataPath), &taken) {
 		out = append(out, problem("ports", taken.Advice(), "%s, so no overlay network works on this node", taken.Fact()))
 	}
-	if errors.As(machine.WireGuardInUse(p.WireGuard), &taken) {
-		f := problem("ports", taken.Advice(), "%s, so encrypted networks do not work on this node", taken.Fact())
+	if p.Given.WireGuard && errors.As(machine.WireGuardInUse(p.WireGuard), &taken) { // otherwise the node takes other ports
+		f := problem("ports", taken.Advice(), "%s, so encryption does not work on this node", taken.Fact())
 		if !encrypts {
-			f.Level, f.Says = OK, f.Says+"; it is on none"
+			f.Level, f.Says = OK, f.Says+"; it needs none"
 		}
 		out = append(out, f)
 	}

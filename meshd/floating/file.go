@@ -29,9 +29,11 @@ type saved struct {
 func (k *Keeper) snapshot() saved {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	s := saved{k.cfg.NodeID, view{Addresses: k.addrs, GossipKeys: k.view.GossipKeys}, k.states, k.local}
+	s := saved{k.cfg.NodeID, view{Addresses: k.addrs, GossipKeys: k.view.GossipKeys, Encryption: k.view.Encryption}, k.states, k.local}
 	for _, n := range k.view.Nodes {
-		s.View.Nodes = append(s.View.Nodes, protocol.Node{ID: n.ID, DataAddr: n.DataAddr, Down: n.Down, Stopping: n.Stopping})
+		s.View.Nodes = append(s.View.Nodes, protocol.Node{
+			ID: n.ID, DataAddr: n.DataAddr, Source: n.Source, NAT: n.NAT, Old: n.Old, Down: n.Down, Stopping: n.Stopping,
+		})
 	}
 	return s
 }

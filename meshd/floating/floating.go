@@ -90,6 +90,7 @@ type view struct {
 	Addresses  []floating.Address
 	Nodes      []protocol.Node
 	GossipKeys [][]byte
+	Encryption protocol.Encryption
 }
 
 // local is what the node itself knows about an address.
@@ -115,14 +116,14 @@ func New(cfg Config) *Keeper {
 func (k *Keeper) Gossip() agent.View {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return agent.View{Nodes: k.view.Nodes, GossipKeys: k.view.GossipKeys}
+	return agent.View{Nodes: k.view.Nodes, GossipKeys: k.view.GossipKeys, Encryption: k.view.Encryption}
 }
 
 // Learn takes the addresses from a view that a manager has sent. It does not block.
 func (k *Keeper) Learn(v agent.View) {
 	var next view
 	if len(v.Settings.Floating) > 0 && k.cfg.Dataplane != nil {
-		next = view{v.Settings.Floating, v.Nodes, v.GossipKeys}
+		next = view{v.Settings.Floating, v.Nodes, v.GossipKeys, v.Encryption}
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -25,6 +25,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/secrets"
 	webstorage "github.com/meshd/meshd/meshd/web/storage/server"
 	"github.com/meshd/meshd/orchestrator/admission"
+	"github.com/meshd/meshd/orchestrator/admission/locate"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/fence"
@@ -123,6 +124,8 @@ type Config struct {
 	// HostResponds reports whether a machine answers at an address, and DaemonResponds whether a node's meshd does. See liveness.Config.
 	HostResponds   func(context.Context, netip.Addr) bool
 	DaemonResponds func(context.Context, *store.Node) bool
+	// MappedPort is that of locate.Server.
+	MappedPort func(nodeID string) (port uint16, epoch uint64)
 }
 
 // Open opens the raft log and the control port. Requests are served once Run is called.
@@ -187,6 +190,7 @@ func Open(cfg Config) (*Manager, error) {
 		NodeID: cfg.NodeID, Store: mgr.store, Proposer: raft, Confirm: raft.ConfirmLeader, Call: cfg.Client.Call, Restic: cfg.Restic, Log: cfg.Logger,
 	})
 	target.Register(mgr.server)
+	locate.Server{Store: mgr.store, Identify: cfg.Client.IdentifyNode, MappedPort: cfg.MappedPort}.Register(mgr.server)
 	portcheck.Register(mgr.server, mgr.store)
 	linkwatch.Register(mgr.server, mgr.store, mgr.hub)
 	secrets.Register(mgr.server, mgr.store)

@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/admission"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -73,7 +74,7 @@ func (m *Membership) Join(ctx context.Context, r swarm.JoinRequest) error {
 	m.openFirewallTo(ctx, r.RemoteAddrs)
 	in, via, err := joinAny(ctx, r.RemoteAddrs, m.cfg.Ports.Control, token, admission.Candidate{
 		Token: r.JoinToken, Description: desc, Availability: r.Availability,
-		Addr: rec.AdvertiseAddr.String(), DataAddr: rec.DataAddr,
+		Addr: rec.AdvertiseAddr.String(), DataAddr: rec.DataAddr, Unreached: m.cfg.ReachesPeer != nil,
 	})
 	if err != nil {
 		m.cfg.Firewall.Leave()
@@ -86,27 +87,47 @@ func (m *Membership) Join(ctx context.Context, r swarm.JoinRequest) error {
 		m.cfg.Firewall.Leave()
 		return fmt.Errorf("save the node's certificate: %w", err)
 	}
-	m.cfg.Firewall.Join(m.cfg.Ports, append([]swarm.Peer{{Addr: via}}, in.Managers...)) // openJoined calls the other managers
-	n, err := m.openJoined(ctx, rec, k, via)
-	if err != nil {
-		if err := node.Withdraw(ctx, k, append([]swarm.Peer{{Addr: via}}, in.Managers...)); err != nil {
-			m.log.Warn("swarm still lists this node although joining failed; remove it with \"docker node rm\"", "node", rec.NodeID, "error", err)
+	rec.Unreached = in.Encrypts && m.cfg.ReachesPeer != nil
+	return m.startJoined(ctx, rec, k, in, via)
+}
+
+// startJoined starts a node that the manager at via has accepted. If that fails, it removes the node from the swarm again.
+func (m *Membership) startJoined(ctx context.Context, rec node.Record, k *certs.Keeper, in admission.Joined, via string) error {
+	managers := append([]swarm.Peer{{Addr: via}}, in.Managers...)
+	withdraw := func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), node.StartTimeout/4) // the join may have used up its time
+		defer cancel()
+		if err := node.Withdraw(ctx, k, managers); err != nil {
+			m.log.Warn(`swarm still lists this node although joining failed; remove it with "docker node rm"`, "node", rec.NodeID, "error", err)
 		}
+	}
+	m.cfg.Firewall.Join(rec.Ports(m.cfg.Ports), managers) // openJoined calls the other managers
+	n, err := m.openJoined(ctx, rec, k, in, via)
+	if err != nil {
+		withdraw()
 		return errors.Join(err, m.forget())
 	}
+	rec = n.Record()
 	m.start(n)
-	if err := n.Enter(ctx, in.Managers); err != nil {
-		for _, w := range addressWarnings(rec, in.From) {
+	err = n.Enter(ctx, in.Managers)
+	if err == nil {
+		err = n.Save()
+	}
+	warnings := addressWarnings(rec, in.From)
+	if err != nil {
+		for _, w := range warnings {
 			err = fmt.Errorf("%w; %s", err, w)
 		}
+		withdraw()
 		return errors.Join(err, m.drop(n))
 	}
-	if err := rec.Save(m.cfg.Dir); err != nil {
-		return errors.Join(err, m.drop(n))
+	if !n.AwaitPeer(ctx) {
+		warnings = append(warnings, fmt.Sprintf("this node gets no tasks on overlay networks until it reaches another node through "+
+			"WireGuard; open the UDP ports %d and %d in the firewalls of the network", n.Ports().WireGuard, n.Ports().WireGuard+1))
 	}
 	m.cfg.Dataplane.WarnOfRoutes(in.Networks)
-	m.log.Info("joined swarm", "cluster", rec.ClusterID, "node", rec.NodeID, "address", rec.AdvertiseAddr)
-	m.warn(append(portWarnings(rec, n.Ports()), addressWarnings(rec, in.From)...))
+	m.log.Info("joined swarm", "cluster", rec.ClusterID, "node", rec.NodeID, "address", rec.AdvertiseAddr, "nat", rec.NAT)
+	m.warn(append(portWarnings(rec, n.Ports()), warnings...))
 	return nil
 }
 
@@ -124,12 +145,24 @@ func (m *Membership) openFirewallTo(ctx context.Context, managers []string) {
 }
 
 // openJoined opens a node that the manager at via has accepted, unless it could not work in that swarm.
-func (m *Membership) openJoined(ctx context.Context, rec node.Record, k *certs.Keeper, via string) (*node.Node, error) {
+func (m *Membership) openJoined(
+	ctx context.Context, rec node.Record, k *certs.Keeper, in admission.Joined, via string,
+) (*node.Node, error) {
 	if err := checkPorts(rec.DataAddr, rec.Ports(m.cfg.Ports)); err != nil {
 		return nil, err
 	}
 	if err := checkManagers(ctx, k, rec.Managers, via); err != nil {
 		return nil, err
+	}
+	if in.Encrypts && (in.From != rec.DataAddr || len(rec.Foreign()) > 0) {
+		located, from, err := node.Locate(ctx, rec, k, via)
+		if err != nil {
+			return nil, err
+		}
+		if located.NAT == protocol.NATOutbound && k.Identity().Role == certs.RoleManager {
+			return nil, rpc.Errorf(errdefs.ErrFailedPrecondition, "this node cannot be a manager: %s", protocol.ExplainOutbound(rec.DataAddr, from))
+		}
+		rec = located
 	}
 	n, err := node.Open(m.cfg.Config, rec, k, nil)
 	return n, machine.ExplainPortInUse(err, otherControlPort)

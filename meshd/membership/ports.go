@@ -49,7 +49,7 @@ func choosePorts(addr netip.Addr, p ports.Ports) (_ ports.Ports, warnings []stri
 	}{
 		{"port %d for gossip", &p.Gossip, p.Given.Gossip, func(port uint16) error { return gossipInUse(addr, port) }},
 		{"UDP port %d for overlay networks", &p.DataPath, p.Given.DataPath, machine.DataPathInUse},
-		{"UDP port %d and the next one for encrypted networks", &p.WireGuard, p.Given.WireGuard, machine.WireGuardInUse},
+		{"UDP port %d and the next one for WireGuard", &p.WireGuard, p.Given.WireGuard, machine.WireGuardInUse},
 	} {
 		var taken *machine.PortInUseError
 		if c.given || !errors.As(c.inUse(*c.port), &taken) {
@@ -68,8 +68,11 @@ func choosePorts(addr netip.Addr, p ports.Ports) (_ ports.Ports, warnings []stri
 
 // portWarnings returns what the user should know about the ports p of a new node.
 func portWarnings(rec node.Record, p ports.Ports) (out []string) {
-	if err := machine.WireGuardInUse(p.WireGuard); err != nil {
-		out = append(out, fmt.Sprintf("encrypted networks will not work on this node: %v", err))
+	if taken, is := errors.AsType[*machine.PortInUseError](machine.WireGuardInUse(p.WireGuard)); is && p.Given.WireGuard {
+		out = append(out, fmt.Sprintf("encryption will not work on this node: %v", taken))
+	} else if is {
+		port := machine.FreeWireGuardPort(p.WireGuard, nil)
+		out = append(out, fmt.Sprintf("%s, so this node uses UDP port %d and the next one for WireGuard", taken.Fact(), port))
 	}
 	if rec.GossipPort != 0 && rec.GossipPort != p.Gossip {
 		out = append(out, fmt.Sprintf("this node has --gossip-port %d, but the swarm was created with %d; it must be the same on all nodes", p.Gossip, rec.GossipPort))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/host/ports"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -135,8 +136,8 @@ func (rec Record) at(advertise, data netip.Addr) Record {
 // Readdress has the addresses or interfaces that a user has named for a node. Either may be empty.
 type Readdress struct{ Advertise, Data string }
 
-// AtCurrentAddress returns the record after Moved, with the addresses that a user has named. Only a node behind address translation may name an
-// address that the machine lacks, since a typo would cut the node off.
+// AtCurrentAddress returns the record after Moved, with the addresses that a user has named. A typo would cut the node off, so an
+// address that the machine lacks must look like NAT: the node is known to be behind a router, or a public address replaces a private one.
 func (rec Record) AtCurrentAddress(named Readdress) (Record, error) {
 	if ifs, err := machine.Interfaces(); err == nil {
 		rec, _ = rec.Moved(ifs)
@@ -154,12 +155,23 @@ func (rec Record) AtCurrentAddress(named Readdress) (Record, error) {
 		return rec, err
 	case to.AdvertiseAddr.Port() != rec.AdvertiseAddr.Port():
 		return rec, rpc.Errorf(errdefs.ErrInvalidArgument, "the control port stays %d: give the address without a port", rec.AdvertiseAddr.Port())
-	case len(to.Foreign()) > 0 && rec.AdvertiseDevice != "" && rec.DataDevice != "":
+	case len(to.Foreign()) > 0 && rec.AdvertiseDevice != "" && rec.DataDevice != "" && !rec.mayBeBehind(to.Foreign()[0]):
 		return rec, rpc.Errorf(errdefs.ErrInvalidArgument, "%s is not an address of this machine", to.Foreign()[0])
 	}
+	if to.SameAddresses(rec) {
+		return rec, nil
+	}
+	listen, own := rec.ListenAddr, rec.ownAddress()
 	rec = rec.at(to.AdvertiseAddr.Addr(), to.DataAddr)
-	rec.AdvertiseDevice, rec.DataDevice = to.AdvertiseDevice, to.DataDevice
+	rec.AdvertiseDevice, rec.DataDevice, rec.NAT, rec.Adopted = to.AdvertiseDevice, to.DataDevice, protocol.NATNone, false
+	if len(to.Foreign()) > 0 && machine.Has(own) {
+		rec.ListenAddr, rec.Behind = listen, own
+	}
 	return rec, nil
+}
+
+func (rec Record) mayBeBehind(router netip.Addr) bool {
+	return rec.NAT != protocol.NATNone || rec.DataAddr.IsPrivate() && !router.IsPrivate()
 }
 
 // follow returns addr or, if the machine no longer has it, an address of the same family on the same interface. Failing that, it returns one

@@ -17,7 +17,7 @@ func (n *Node) encryptionKeys() []protocol.EncryptionKey {
 	keys, _ := n.cfg.Keys()
 	var out []protocol.EncryptionKey
 	for _, k := range keys {
-		out = append(out, protocol.EncryptionKey{Epoch: k.Epoch, Key: k.Key[:], Port: k.Port})
+		out = append(out, protocol.EncryptionKey{Epoch: k.Epoch, Key: k.Key[:], Port: k.Port, MappedPort: n.mappedPort(k.Epoch)})
 	}
 	return out
 }

@@ -57,6 +57,12 @@ func (n *Node) awaitMove(ctx context.Context) error {
 
 // CurrentAddresses returns the record with the machine's current addresses, and reports whether any of them has changed.
 func (n *Node) CurrentAddresses() (Record, bool) {
+	n.mu.Lock()
+	next := n.location.next
+	n.mu.Unlock()
+	if next != nil {
+		return *next, true
+	}
 	ifs, err := machine.Interfaces()
 	if err != nil {
 		return n.Record(), false

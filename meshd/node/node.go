@@ -86,6 +86,9 @@ type Config struct {
 	Witness *witness.Keeper
 	// Keys returns this node's WireGuard public keys, and a channel that is closed when they have changed.
 	Keys func() ([]wireguard.PublicKey, <-chan struct{})
+	// ReachesPeer is overlay.Overlay.ReachesPeer, and MappedPort that of locate.Server. Both are optional.
+	ReachesPeer func() bool
+	MappedPort  func(nodeID string) (port uint16, epoch uint64)
 	// Direct reports whether this node accepts overlay packets without encapsulation.
 	Direct bool
 	// PolicyError and ProxyBehind are as in agent.Config.
@@ -125,6 +128,8 @@ type Config struct {
 //	bulk       transfers between nodes         Stop
 //	port       a worker's control port         Stop
 //	move       detection of a new address      Stop
+//	locate     the address behind NAT          Stop
+//	reached    the report of a first peer      done, or Stop
 //	raft addr  this manager's address in raft  done, or Stop
 //	lock       the lock of the vault           Stop
 //	keys       reports of WireGuard keys       Stop
@@ -168,6 +173,10 @@ type Node struct {
 	confirmedFrom time.Time
 	// listed is set if the last view has this node at its data address.
 	listed atomic.Bool
+	// unreached is protocol.Node.Unreached of the last view.
+	unreached atomic.Bool
+	// sourceChanged receives a value when location.source has changed.
+	sourceChanged chan struct{}
 
 	// saving is held while the record is saved. It is taken before mu.
 	saving sync.Mutex
@@ -180,6 +189,7 @@ type Node struct {
 	// clone is the address of the copy of this machine that has last called, at cloneSeen.
 	clone     netip.Addr
 	cloneSeen time.Time
+	location  location
 
 	stop context.CancelFunc
 	done chan struct{}
@@ -196,10 +206,12 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	n := &Node{
 		Keeper: k, Client: rpc.NewClient(k), cfg: cfg, log: cfg.Logger, record: rec, done: make(chan struct{}),
 		role: make(chan swarm.NodeRole, 1), trust: make(chan protocol.Trust, 1), admitted: make(chan struct{}, 1),
+		sourceChanged: make(chan struct{}, 1),
 		Liveness: dataplane.NewLiveness(dataplane.LivenessConfig{
 			NodeID: rec.NodeID, Addr: netip.AddrPortFrom(rec.DataAddr, cfg.Ports.Gossip), Mask: cfg.Dataplane.Mask, Logger: cfg.Logger,
 		}),
 	}
+	n.unreached.Store(rec.Unreached)
 	if k.Identity().Role == certs.RoleManager {
 		if err := n.openManager(vault); err != nil {
 			return nil, err
@@ -216,7 +228,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 		Managers: n.preferred(), SaveManagers: n.saveManagers, PolicyError: cfg.PolicyError, ProxyBehind: cfg.ProxyBehind, Floating: n.Floating.Statuses,
 		Client: agent.Remote(n.Client), Runner: cfg.Engine, Engine: cfg.Engine, Dataplane: cfg.Dataplane, Guard: cfg.Guard, Volumes: cfg.Volumes, Views: n.learn,
 		Tunnels: n.tunnel.Accept, Trust: func(t protocol.Trust) { replace(n.trust, t) }, Logger: n.log,
-		Resumed: cfg.Resumed, Moved: cfg.NewAddress,
+		Resumed: cfg.Resumed, Moved: cfg.NewAddress, Reach: n.reach,
 	})
 	return n, nil
 }
@@ -232,14 +244,17 @@ func (n *Node) openManager(vault *certs.Vault) (err error) {
 		NodeID: n.record.NodeID, ListenAddr: n.record.ListenAddr, Addr: n.record.AdvertiseAddr.String(), Managers: n.record.Managers,
 		RaftDir: n.cfg.Dir.Raft(), Keeper: n.Keeper, Vault: n.Vault, Client: n.Client, Version: n.cfg.Version, Logger: n.log,
 		HostResponds: liveness.HostProbe(n.cfg.Ports.Gossip), DaemonResponds: n.daemonResponds, Credentials: n.cfg.Credentials,
-		Restic: restic.Program{Dir: n.cfg.Dir.Restic()},
+		Restic: restic.Program{Dir: n.cfg.Dir.Restic()}, MappedPort: n.cfg.MappedPort,
 	})
 	return err
 }
 
 // Start runs the node in the background until Stop is called, ctx ends or a part fails. It then calls ended with the reason.
 func (n *Node) Start(ctx context.Context, ended func(error)) {
-	n.cfg.Dataplane.Join(dataplane.Identity{NodeID: n.record.NodeID, Addr: n.record.DataAddr, Port: n.record.DataPathPort, WireGuardPort: n.cfg.Ports.WireGuard})
+	n.cfg.Dataplane.Join(dataplane.Identity{
+		NodeID: n.record.NodeID, Addr: n.record.DataAddr, Port: n.record.DataPathPort, GossipPort: n.cfg.Ports.Gossip,
+		WireGuardPort: n.cfg.Ports.WireGuard, FixedWireGuardPort: n.cfg.Ports.Given.WireGuard,
+	})
 	n.cfg.Firewall.Join(n.record.Ports(n.cfg.Ports), n.record.Managers)
 	told, _ := n.cfg.Keys()
 	ctx, n.stop = context.WithCancel(ctx)
@@ -276,6 +291,8 @@ func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 	g.Go(func() error { return n.tunnel.Run(ctx) })
 	g.Go(func() error { return n.Bulk.Run(ctx) })
 	g.Go(func() error { return n.awaitMove(ctx) })
+	g.Go(func() error { return n.keepLocated(ctx) })
+	g.Go(func() error { return n.announceReached(ctx) })
 	g.Go(func() error { return n.announceKeys(ctx, told) })
 	g.Go(func() error { return n.announceNetworks(ctx, networks) })
 	if n.cfg.Witness != nil {
@@ -340,7 +357,9 @@ func (n *Node) learn(v agent.View) {
 		if p.Role != "" {
 			replace(n.role, p.Role)
 		}
-		if here := p.DataAddr == own.DataAddr; n.listed.Swap(here) && !here && p.DataAddr.IsValid() {
+		n.noteSource(p)
+		n.unreached.Store(p.Unreached)
+		if here := p.OwnAddr() == own.DataAddr; n.listed.Swap(here) && !here && p.DataAddr.IsValid() {
 			n.Agent.Announce() // a clone got a session with another manager at the same time, and a new session decides between the two
 		}
 	}
@@ -378,15 +397,19 @@ func (n *Node) changeRecord(change func(*Record)) {
 	}
 }
 
-// saveRecord saves the record, unless the machine may be a clone. Its next start must then notice the new address again.
-func (n *Node) saveRecord() {
+// Save saves the record, unless the machine may be a clone. Its next start must then notice the new address again.
+func (n *Node) Save() error {
 	n.saving.Lock()
 	defer n.saving.Unlock()
 	if n.Unconfirmed() {
-		return
+		return nil
 	}
 	rec := n.Record()
-	if err := rec.Save(n.cfg.Dir); err != nil {
+	return rec.Save(n.cfg.Dir)
+}
+
+func (n *Node) saveRecord() {
+	if err := n.Save(); err != nil {
 		n.log.Error("cannot save membership", "error", err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/meshd/host/ports"
+	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 // Dir is the directory of a node's persistent state.
@@ -51,6 +52,11 @@ type Record struct {
 	AdvertiseSubnet, DataSubnet netip.Prefix `json:",omitzero"`
 	// Behind is an address of the machine itself, if the advertised one is translated.
 	Behind netip.Addr `json:",omitzero"`
+	// NAT is what the node has found out with a manager. Adopted says that it has replaced its own address with the translated one.
+	NAT     protocol.NAT `json:",omitempty"`
+	Adopted bool         `json:",omitempty"`
+	// Unreached is set from the join until the node has a path to another one.
+	Unreached bool `json:",omitempty"`
 	// Hardware is the Config.HardwareID of the machine that has saved the record.
 	Hardware string `json:",omitempty"`
 	// Card is the MAC address of the interface that last had the advertised address, or Behind. Old records lack it.

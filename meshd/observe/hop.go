@@ -57,7 +57,8 @@ func (t *tracer) remoteHop(who string, p overlay.Path, e protocol.Endpoint, know
 	case !p.Tunnel && !p.Encrypted:
 		t.broken("tunnel", "meshd restores it within seconds; if not, this node's log has the reason", "the tunnel device mesh-vx0 is missing or down")
 	case p.Encrypted && !p.Sealed:
-		t.broken("encryption", "the log of its meshd has the reason", "%s has not sent a WireGuard key yet, and packets of this network are never sent unencrypted (dropped: not-encrypted)", name)
+		t.broken("encryption", "the log of its meshd has the reason",
+			"%s has not sent a WireGuard key yet, and these packets are never sent unencrypted (dropped: not-encrypted)", name)
 	case p.NoWay != "":
 		t.broken("tunnel", "ip route get "+p.Node.String(), "this machine has no route to %s: %s", name, p.NoWay)
 	case link.State == report.LinkBroken && !p.Direct:

@@ -86,7 +86,7 @@ type Overlay interface {
 	Repairs() map[string]uint64
 	// Transports returns the number of peers by transport.
 	Transports() map[overlay.Transport]int
-	// EncryptedPeers returns the WireGuard status of the nodes in encrypted networks.
+	// EncryptedPeers returns the WireGuard status of the nodes that get encrypted packets.
 	EncryptedPeers() []overlay.EncryptedPeer
 	// Differences returns how the kernel differs from a state.
 	Differences(overlay.State) ([]overlay.Difference, error)

@@ -54,6 +54,9 @@ type part struct {
 
 // Compile returns the same as the function Compile. The caller must not modify the result.
 func (c *Compiler) Compile(in Input) Output {
+	if self := protocol.NodeByID(in.Nodes, in.Self); self.LocalAddr.IsValid() { // a peer has the same address
+		in.SelfAddr = self.DataAddr
+	}
 	nodes := nodesOf(in)
 	if !reflect.DeepEqual(c.local, in.local()) || !maps.Equal(c.nodes[in.Self].Labels, nodes[in.Self].Labels) { // they name its zone
 		c.local, c.parts = in.local(), nil

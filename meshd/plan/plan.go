@@ -17,7 +17,6 @@ import (
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/lookups"
 	"github.com/meshd/meshd/overlay/vpn"
-	"github.com/meshd/meshd/overlay/wireguard"
 )
 
 // Input is everything that a node's data plane depends on.
@@ -27,11 +26,9 @@ type Input struct {
 	SelfAddr netip.Addr
 	// DataPathPort is the UDP port of the cluster's tunnels.
 	DataPathPort uint16
-	// WireGuardPort is the first of this node's two UDP ports for encrypted networks.
-	WireGuardPort uint16
-	// KeyEpoch is the epoch of the nodes' WireGuard keys.
-	KeyEpoch uint64
-	Nodes    []protocol.Node
+	GossipPort   uint16
+	Encryption   protocol.Encryption
+	Nodes        []protocol.Node
 	// Dead contains the IDs of nodes that are unreachable, whatever the managers report. Names and load balancers
 	// leave them out. Their routes stay, since connections may survive a short outage.
 	Dead map[string]bool
@@ -138,12 +135,9 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 // containers, and send under their addresses. Managers accept the address of a node that is down, since the machine may
 // have been reinstalled. If both are down, it is unknown which of them has the address.
 func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) overlay.State {
-	s := overlay.State{ID: in.Self, Local: in.SelfAddr, VXLANPort: in.DataPathPort, WireGuardPort: in.WireGuardPort, ResolverPort: ResolverPort, KeyEpoch: in.KeyEpoch}
-	for _, n := range in.Nodes {
-		if n.ID != in.Self && n.DataAddr.IsValid() && nodes[n.ID].state != nodeReplaced {
-			down, silent := nodes[n.ID].state == nodeDown, in.Dead[n.ID] || in.Doubted[n.ID]
-			s.Peers = append(s.Peers, overlay.Peer{ID: n.ID, Addr: n.DataAddr, Transport: transport(n), Keys: keys(n), Down: down, Silent: silent})
-		}
+	s := overlay.State{
+		ID: in.Self, Local: in.SelfAddr, VXLANPort: in.DataPathPort, GossipPort: in.GossipPort, ResolverPort: ResolverPort,
+		KeyEpoch: in.Encryption.Epoch, Peers: peers(in, nodes),
 	}
 	for _, a := range in.Tasks {
 		if a.WayOut {
@@ -173,25 +167,6 @@ func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) ov
 		s.Endpoints = append(s.Endpoints, parts[n.ID].endpoints...)
 	}
 	return s
-}
-
-// transport returns the transport that a node accepts.
-func transport(n protocol.Node) overlay.Transport {
-	if n.Direct {
-		return overlay.TransportDirect
-	}
-	return overlay.TransportVXLAN
-}
-
-// keys returns the valid WireGuard keys that a node reports.
-func keys(n protocol.Node) []wireguard.PublicKey {
-	var out []wireguard.PublicKey
-	for _, k := range n.Keys {
-		if len(k.Key) == len(wireguard.Key{}) {
-			out = append(out, wireguard.PublicKey{Epoch: k.Epoch, Key: wireguard.Key(k.Key), Port: k.Port})
-		}
-	}
-	return out
 }
 
 // remoteEndpoints returns a network's endpoints on other nodes.

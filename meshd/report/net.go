@@ -151,3 +151,12 @@ type Step struct {
 // NetPath is the path prefix of reports about a node's data plane. A node serves them on its socket and, for managers,
 // through its tunnel.
 const NetPath = "/mesh/net/"
+
+// EncryptPath takes an EncryptRequest.
+const EncryptPath = "/mesh/networks/encrypt"
+
+// EncryptRequest adds the option "encrypted" to a network.
+type EncryptRequest struct {
+	// Network is its name or ID.
+	Network string
+}

@@ -11,7 +11,9 @@ import (
 
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/node"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // peerCheckTime is the duration of the connectivity test, which all nodes run at the same time. It is also the timeout for connecting
@@ -28,9 +30,14 @@ func (e *Examiner) checkPeers(ctx context.Context, n *node.Node) ([]doctor.Conne
 		group              errgroup.Group
 		m                  = n.Record()
 	)
-	for _, p := range e.cfg.Dataplane.View().Nodes {
+	view := e.cfg.Dataplane.View()
+	self := protocol.NodeByID(view.Nodes, m.NodeID)
+	for _, p := range view.Nodes {
 		if p.ID != m.NodeID {
-			conns = append(conns, doctor.Connection{Peer: p.ID, Addr: p.DataAddr, Hostname: p.Hostname})
+			conns = append(conns, doctor.Connection{
+				Peer: p.ID, Addr: p.DataAddr, Hostname: p.Hostname,
+				Inside: wellknown.IsInside(view.Encryption.GossipAddr(self, p)), BothOutbound: self.BothOutbound(p),
+			})
 		}
 	}
 	group.Go(func() (err error) {
@@ -49,7 +56,8 @@ func (e *Examiner) checkPeers(ctx context.Context, n *node.Node) ([]doctor.Conne
 	}
 	err := group.Wait()
 	for i := range conns {
-		conns[i].Arrived = arrived[conns[i].Addr]
+		a, plain := arrived[conns[i].Addr]
+		conns[i].Arrived, conns[i].Sealed = a, !plain && err == nil && conns[i].Addr.IsValid()
 		if a, sent := encrypted[conns[i].Addr]; sent {
 			conns[i].Encrypted = &a
 		}
@@ -60,6 +68,9 @@ func (e *Examiner) checkPeers(ctx context.Context, n *node.Node) ([]doctor.Conne
 // try connects to the ports of one peer.
 func (e *Examiner) try(ctx context.Context, n *node.Node, w *doctor.Connection) {
 	gossip := netip.AddrPortFrom(w.Addr, n.Ports().Gossip)
+	if w.Inside {
+		gossip = netip.AddrPortFrom(wellknown.InsideAddr(w.Peer), gossip.Port())
+	}
 	var group errgroup.Group
 	group.Go(func() error {
 		w.GossipTCP = errorText(dial(ctx, gossip.String()))

@@ -82,6 +82,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 	c := doctor.Config{Engine: e.cfg.Engine, StateDir: e.cfg.StateDir, Ports: e.cfg.Ports, Free: n == nil, BesideSwarm: e.cfg.BesideSwarm}
 	if n != nil {
 		c.Ports, c.Forwarded = n.Record().Ports(c.Ports), n.Record().Foreign()
+		c.Sealed = !e.cfg.Overlay.AcceptsPlain()
 		if ended, _ := n.Ended(); ended { // its peers no longer know it
 			n = nil
 		}
@@ -108,9 +109,8 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 	r.Findings = slices.Concat(r.Findings, listeners, arrival.Default(e.cfg.PublishOn, e.cfg.Dataplane.Interfaces()))
 	r.Time = time.Now()
 	if n != nil {
-		networks := e.cfg.Dataplane.View().Networks
 		r.Findings = append(r.Findings, e.networking(n)...)
-		encrypts := slices.ContainsFunc(networks, func(n protocol.Network) bool { return n.Encrypted })
+		encrypts := len(e.cfg.Overlay.EncryptedPeers()) > 0
 		address := doctor.Advertised(n.Record().Foreign(), r.Ways)
 		if instead, lost := n.LostAddress(ctx); lost {
 			address = []doctor.Finding{doctor.AddressLost(instead)}
@@ -156,14 +156,21 @@ func (e *Examiner) dataPath() doctor.Finding {
 	return doctor.DataPath(e.cfg.Datapath.Driver, e.cfg.Datapath.Why)
 }
 
-// sessions returns the WireGuard sessions that this node should have.
+// sessions returns the WireGuard sessions that this node should have. Two nodes behind routers need not have one, and their link has
+// a finding of its own.
 func (e *Examiner) sessions() (out []doctor.Session) {
-	names := map[string]string{}
+	nodes := map[string]protocol.Node{}
 	for _, n := range e.cfg.Dataplane.View().Nodes {
-		names[n.ID] = n.Hostname
+		nodes[n.ID] = n
+	}
+	var self protocol.Node
+	if n := e.cfg.Node(); n != nil {
+		self = nodes[n.Record().NodeID]
 	}
 	for _, p := range e.cfg.Overlay.EncryptedPeers() {
-		out = append(out, doctor.Session{Name: cmp.Or(names[p.ID], p.Addr.String()), EncryptedPeer: p})
+		if !self.BothOutbound(nodes[p.ID]) {
+			out = append(out, doctor.Session{Name: cmp.Or(nodes[p.ID].Hostname, p.Addr.String()), EncryptedPeer: p})
+		}
 	}
 	return out
 }

@@ -232,7 +232,7 @@ func (e *Examiner) tryPublished(ctx context.Context, n *node.Node, t *doctor.Tri
 	if t.SelfAt.IsValid() {
 		all.Go(func() { t.Self = doctor.Call(ctx, t.SelfAt, word) })
 	}
-	if own.IsValid() {
+	if own.IsValid() && n.Record().NAT != protocol.NATOutbound {
 		all.Go(func() { t.Calls = e.checkFromPeer(ctx, callers, t.Published) })
 	}
 	if len(callers) > 0 {

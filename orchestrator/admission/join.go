@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 
@@ -46,7 +47,9 @@ func (s *Server) join(ctx context.Context, in joinRequest) (any, error) {
 	}
 	n := newNode(id, role, in.Candidate, c.TLSInfo)
 	n.SetSource(rpc.RemoteAddr(ctx))
-	if err := n.CheckVersion(); err != nil {
+	encryption := c.Encryption()
+	n.Unreached = in.Unreached && encryption.Pairs
+	if err := cmp.Or(n.CheckVersion(), checkEncrypts(encryption, n)); err != nil {
 		s.cfg.Logger.Warn("join request rejected", "from", rpc.Source(ctx), "error", err)
 		return nil, err
 	}
@@ -65,7 +68,7 @@ func (s *Server) join(ctx context.Context, in joinRequest) (any, error) {
 	return joinReply{
 		NodeID: id, ClusterID: c.ID, CertPEM: cert, RootPEM: c.RootCert,
 		Managers: s.managers(), DataPathPort: uint16(c.DataPathPort), GossipPort: c.GossipPort, WireGuardPort: c.WireGuardPort,
-		From: from, Networks: s.networksFor(ctx),
+		From: from, Encrypts: encryption.Pairs, Networks: s.networksFor(ctx),
 	}, nil
 }
 

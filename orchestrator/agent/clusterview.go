@@ -17,16 +17,16 @@ import (
 
 // clusterView is the state that the managers sent last. It remains while there is no session.
 type clusterView struct {
-	mu       sync.Mutex
-	nodes    map[string]protocol.Node
-	keys     [][]byte
-	epoch    uint64 // of the nodes' WireGuard keys
-	networks map[string]protocol.Network
-	tasks    map[string]protocol.Assignment
-	ended    map[string]bool
-	exposed  map[string][]uint16 // ports of images by task ID
-	vpn      protocol.VPN
-	failing  map[string]bool // tasks that fail the check for a primary
+	mu         sync.Mutex
+	nodes      map[string]protocol.Node
+	keys       [][]byte
+	encryption protocol.Encryption // of the nodes' WireGuard keys
+	networks   map[string]protocol.Network
+	tasks      map[string]protocol.Assignment
+	ended      map[string]bool
+	exposed    map[string][]uint16 // ports of images by task ID
+	vpn        protocol.VPN
+	failing    map[string]bool // tasks that fail the check for a primary
 	// index is the newest raft index that a manager has sent. staleSince is when a message was
 	// first rejected because it was older, or zero.
 	index      uint64
@@ -98,7 +98,7 @@ func (c *clusterView) apply(m protocol.Message) (delta, error) {
 		c.vpn, d.View = *cmp.Or(m.VPN, &protocol.VPN{}), true
 	}
 	if m.Encryption != nil {
-		c.epoch, d.View = m.Encryption.Epoch, true
+		c.encryption, d.View = *m.Encryption, true
 	}
 	if len(m.Networks)+len(m.NetworksGone) > 0 {
 		d.View = true
@@ -245,7 +245,7 @@ func (c *clusterView) dropFormerPrimariesLocked(networks []protocol.Network) {
 func (c *clusterView) view() View {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	v := View{GossipKeys: c.keys, KeyEpoch: c.epoch, Exposed: maps.Clone(c.exposed), VPN: c.vpn}
+	v := View{GossipKeys: c.keys, Encryption: c.encryption, Exposed: maps.Clone(c.exposed), VPN: c.vpn}
 	v.Nodes = slices.SortedFunc(maps.Values(c.nodes), func(a, b protocol.Node) int { return cmp.Compare(a.ID, b.ID) })
 	v.Networks = slices.SortedFunc(maps.Values(c.networks), func(a, b protocol.Network) int { return cmp.Compare(a.ID, b.ID) })
 	v.Settings = protocol.SettingsOf(v.Networks)

@@ -26,6 +26,8 @@ type Config struct {
 	// Keys, if set, returns the node's keys for encrypted packets, newest first. After a change
 	// of the keys, call Announce.
 	Keys func() []protocol.EncryptionKey
+	// Reach returns the fields NAT and Unreached of protocol.SessionRequest. It is optional.
+	Reach func() (nat protocol.NAT, unreached bool)
 	// PolicyError returns why the node fails to enforce network policy, or nil. It is optional.
 	PolicyError func() error
 	// ProxyBehind returns Ack.ProxyBehind. It is optional.

@@ -38,8 +38,7 @@ type View struct {
 	Settings protocol.Settings
 	// GossipKeys are the keys of gossip between nodes. The first one encrypts.
 	GossipKeys [][]byte
-	// KeyEpoch is the epoch for which this node must have a WireGuard key.
-	KeyEpoch uint64
+	Encryption protocol.Encryption
 	// Tasks are the assignments whose task has not ended. The addresses of ended tasks may be
 	// in use by others already.
 	Tasks []protocol.Assignment

@@ -190,6 +190,9 @@ func (a *Agent) sessionRequest(ctx context.Context) protocol.SessionRequest {
 		NodesDigest: a.cluster.knownNodes(), Resumed: a.cfg.Resumed && !a.accepted.Load(), Moved: a.MayBeClone(),
 	}
 	flagSessionFor07(&r)
+	if a.cfg.Reach != nil {
+		r.NAT, r.Unreached = a.cfg.Reach()
+	}
 	if a.cfg.Keys != nil {
 		r.Keys = a.cfg.Keys()
 	}

@@ -62,8 +62,8 @@ func applyDescription(nodes []*store.Node, n *store.Node, r report) (next *store
 	out.Description = protocol.PrintableDescription(req.Description)
 	out.Description.Hostname = d.Hostname
 	out.Description.TLSInfo = n.Description.TLSInfo // reported by the node, see admission.ReportTrust
-	if d.DataAddr == req.DataAddr && req.DataAddr.IsValid() {
-		out.DataAddr = req.DataAddr
+	if req.DataAddr.IsValid() && (d.DataAddr == req.DataAddr || d.Inside) {
+		out.DataAddr = d.DataAddr
 		out.Status.Addr = req.DataAddr.String()
 	} else if req.DataAddr.IsValid() {
 		out.DataAddr = netip.Addr{} // or two nodes that have swapped addresses would wait for each other
@@ -71,7 +71,7 @@ func applyDescription(nodes []*store.Node, n *store.Node, r report) (next *store
 	if !r.own {
 		out.SetSource(r.from)
 	}
-	out.AddrConfirmed = d.Confirmed
+	out.AddrConfirmed, out.NAT, out.Unreached = d.Confirmed, req.NAT, req.Unreached
 	out.Direct, out.Keys, out.Stopping = req.Direct, d.Keys, req.Stopping
 	switch {
 	case req.Stopping:
@@ -87,6 +87,7 @@ func applyDescription(nodes []*store.Node, n *store.Node, r report) (next *store
 func claimOf(r report) identity.Claim {
 	return identity.Claim{
 		Hostname: r.description.Description.Hostname, DataAddr: r.description.DataAddr, Keys: storedKeys(r.description.Keys), From: r.from,
+		Hidden: r.description.NAT.Hidden(),
 	}
 }
 

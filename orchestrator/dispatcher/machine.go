@@ -34,7 +34,7 @@ func (d *Dispatcher) checkMachine(ctx context.Context, node string, req protocol
 		}
 		return nil
 	}
-	if !req.Moved && n.DataAddr == req.DataAddr && (!from.IsValid() || from == n.Source || from == n.DataAddr) {
+	if !req.Moved && n.OwnAddr() == req.DataAddr && (!from.IsValid() || from == n.Source || from == n.DataAddr) {
 		return nil
 	}
 	d.liveness.Heartbeat(node)

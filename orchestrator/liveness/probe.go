@@ -58,7 +58,7 @@ func (m *Monitor) reachableHosts(ctx context.Context, now time.Time, before resp
 			last = now
 		}
 		probes.Go(func() {
-			if m.cfg.HostResponds(ctx, n.DataAddr) {
+			if m.cfg.HostResponds(ctx, n.ProbeAddr()) {
 				last = now
 				m.askDaemon(ctx, n, now)
 			}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Limits of node descriptions, which every manager stores and sends to clients.
@@ -87,9 +89,12 @@ func PrintableDescription(d swarm.NodeDescription) swarm.NodeDescription {
 	return d
 }
 
-// ValidateDataAddr returns an errdefs.ErrInvalidArgument if the zone of an address cannot be an
+// ValidateDataAddr returns an errdefs.ErrInvalidArgument if an address is reserved, or its zone cannot be an
 // interface name.
 func ValidateDataAddr(a netip.Addr) error {
+	if wellknown.IsInside(a) {
+		return invalid("the data address %s is in %s, which nodes use inside WireGuard", a, wellknown.InsidePrefix())
+	}
 	if len(a.Zone()) > maxZone {
 		return invalid("the zone of the data address has %d bytes, at most %d are allowed", len(a.Zone()), maxZone)
 	}
@@ -115,6 +120,9 @@ func (r SessionRequest) Validate() error {
 		if len(k.Key) > maxKey {
 			return invalid("an encryption key has %d bytes, at most %d are allowed", len(k.Key), maxKey)
 		}
+	}
+	if !slices.Contains([]NAT{NATNone, NATForwarded, NATSource, NATOutbound}, r.NAT) {
+		return invalid("unknown kind of NAT %.20q", r.NAT)
 	}
 	return ValidateDataAddr(r.DataAddr)
 }

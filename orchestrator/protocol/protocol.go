@@ -44,6 +44,9 @@ type SessionRequest struct {
 	Description swarm.NodeDescription
 	// DataAddr is the address to which other nodes send overlay traffic.
 	DataAddr netip.Addr
+	NAT      NAT `json:",omitempty"`
+	// Unreached says that the node has had no path to another one since it joined.
+	Unreached bool `json:",omitempty"`
 	// Direct says that the node accepts overlay packets without encapsulation.
 	Direct bool `json:",omitempty"`
 	// Keys are the node's current WireGuard keys, newest first.
@@ -82,7 +85,7 @@ type Message struct {
 	// GossipKeys replaces the keys of the gossip between nodes. The first one encrypts, all of them
 	// decrypt.
 	GossipKeys [][]byte `json:",omitempty"`
-	// Encryption has the settings of encrypted networks.
+	// Encryption has the settings of WireGuard.
 	Encryption *Encryption `json:",omitempty"`
 	// Trust describes the certificate that the node should have.
 	Trust *Trust `json:",omitempty"`
@@ -124,10 +127,13 @@ type Trust struct {
 	Issuer []byte
 }
 
-// Encryption has the settings of encrypted networks that all nodes must share.
+// Encryption has the settings of WireGuard that all nodes must share.
 type Encryption struct {
 	// Epoch is the current epoch, for which every node must have a key.
 	Epoch uint64
+	// Pairs says that two nodes encrypt all their packets, unless they are in one of the Trusted subnets. It is set from level 5 on.
+	Pairs   bool           `json:",omitempty"`
+	Trusted []netip.Prefix `json:",omitempty"`
 }
 
 // EncryptionKey is one of a node's public WireGuard keys.
@@ -136,6 +142,8 @@ type EncryptionKey struct {
 	Key   []byte
 	// Port is the UDP port for packets that are encrypted with this key.
 	Port uint16
+	// MappedPort is the port that the node's router has given to its packets to a manager, or zero.
+	MappedPort uint16 `json:",omitempty"`
 }
 
 // Node is a node of the data plane.
@@ -143,7 +151,14 @@ type Node struct {
 	ID string
 	// Hostname is empty if another node had the same hostname first.
 	Hostname string
-	DataAddr netip.Addr
+	// DataAddr is unique among the nodes that are up. It is the node's address inside WireGuard if another node has had LocalAddr first.
+	DataAddr  netip.Addr
+	LocalAddr netip.Addr `json:",omitzero"`
+	NAT       NAT        `json:",omitempty"`
+	// Unreached is that of the node's SessionRequest.
+	Unreached bool `json:",omitempty"`
+	// Old says that the node runs the previous release.
+	Old bool `json:",omitempty"`
 	// Source is the address that the node connects to managers from, if that is not DataAddr.
 	Source netip.Addr `json:",omitzero"`
 	// Direct says that the node accepts overlay packets without encapsulation.

@@ -6,6 +6,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 // ClusterID is the key of the only Cluster object.
@@ -118,6 +119,12 @@ const (
 
 // EncryptsAll reports whether new networks are encrypted by default.
 func (o *Cluster) EncryptsAll() bool { return o.Spec.Labels[label.Encrypt] == EncryptAll }
+
+// Encryption returns what nodes must agree on to encrypt.
+func (o *Cluster) Encryption() protocol.Encryption {
+	trusted, _ := label.ParseTrusted(o.Spec.Labels[label.Trusted]) // an invalid value trusts nothing
+	return protocol.Encryption{Epoch: o.KeyEpoch, Pairs: o.Level >= Capability, Trusted: trusted}
+}
 
 // SigningRoot returns the root that currently signs node certificates.
 func (o *Cluster) SigningRoot() NextRoot {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 )
 
@@ -140,8 +141,11 @@ func (v *View) CanRise(members []string) bool {
 	return len(members) > 0 && !slices.ContainsFunc(members, leaving)
 }
 
-// AdmitManager returns an errdefs.ErrFailedPrecondition if a node is too old to become a manager.
+// AdmitManager returns an errdefs.ErrFailedPrecondition if a node is too old to become a manager, or cannot be called.
 func (v *View) AdmitManager(n *Node) error {
+	if n.NAT == protocol.NATOutbound {
+		return refuse("node %s cannot become a manager: %s", nameOf(n), protocol.ExplainOutbound(n.OwnAddr(), n.Source))
+	}
 	if n.Capability() < v.Level() {
 		return refuse("node %s cannot become a manager: the swarm is at level %d, and its meshd supports only level %d. Upgrade it first",
 			nameOf(n), v.Level(), n.Capability())

@@ -9,7 +9,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Node is a node of the cluster.
@@ -17,8 +19,11 @@ type Node struct {
 	swarm.Node
 	// Reason belongs to Status. Read it with Why.
 	Reason reasons.Stored[reasons.Node] `json:",omitzero"`
-	// DataAddr is the address that peers send overlay traffic to.
+	// DataAddr is the address that peers send overlay traffic to. See also OwnAddr.
 	DataAddr netip.Addr
+	NAT      protocol.NAT `json:",omitempty"`
+	// Unreached is set while the node has had no path to another one since it joined. It gets no tasks on overlay networks.
+	Unreached bool `json:",omitempty"`
 	// AddrConfirmed is set if the node connected to a manager from DataAddr. Other nodes that connect
 	// from there do not get the address while this one is up.
 	AddrConfirmed bool `json:",omitempty"`
@@ -45,6 +50,24 @@ func (o *Node) Why() reasons.Node {
 		return o.Reason.Reason
 	}
 	return reasons.NodeFromText(o.Status)
+}
+
+// OwnAddr returns the data address that the node has reported. If a node at another site had it first, DataAddr is the node's address
+// inside WireGuard instead.
+func (o *Node) OwnAddr() netip.Addr {
+	if wellknown.IsInside(o.DataAddr) {
+		own, _ := netip.ParseAddr(o.Status.Addr) // it is stored together with DataAddr
+		return own
+	}
+	return o.DataAddr
+}
+
+// ProbeAddr returns where managers probe the node's machine. Behind NAT that is inside WireGuard, where no router can respond for it.
+func (o *Node) ProbeAddr() netip.Addr {
+	if o.NAT == protocol.NATOutbound {
+		return wellknown.InsideAddr(o.ID)
+	}
+	return o.DataAddr
 }
 
 // FormerID returns the ID that the node had in Docker Swarm, or "".
@@ -85,6 +108,8 @@ type EncryptionKey struct {
 	Key   []byte
 	// Port is the UDP port for packets that are encrypted with this key.
 	Port uint16
+	// MappedPort is the port that the node's router has given to its packets to a manager, or zero.
+	MappedPort uint16 `json:",omitempty"`
 }
 
 // takenMark is appended to the hostname in a node's description if another node had the name

@@ -161,6 +161,16 @@ func (e Endpoint) Tunnelled() bool { return e.Flags&endpointTunnel != 0 }
 // Encrypted reports whether the endpoint is only reached through WireGuard.
 func (e Endpoint) Encrypted() bool { return e.Flags&endpointEncrypted != 0 }
 
+// Flags of a peer.
+const (
+	// PeerKnown is set for every peer.
+	PeerKnown uint32 = 1 << iota
+	// PeerEncrypt sends all packets to the peer through WireGuard.
+	PeerEncrypt
+	// PeerSealed drops the peer's packets that did not come through WireGuard.
+	PeerSealed
+)
+
 // Cipher says how encrypted packets reach a node (struct cipher).
 type Cipher struct {
 	// Ifindex is the index of the WireGuard device.

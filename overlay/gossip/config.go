@@ -28,7 +28,7 @@ type Config struct {
 // Member is a node of the cluster, as the managers list it.
 type Member struct {
 	ID string
-	// Addr is the node's gossip address.
+	// Addr is where this node calls the member. It may be the member's address inside WireGuard instead of the advertised one.
 	Addr netip.AddrPort
 	// GivenUp is set if the managers already consider the node down.
 	GivenUp bool

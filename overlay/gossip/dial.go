@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 type result struct {
@@ -25,7 +26,7 @@ type dialer netip.Addr
 
 // source returns the source address of connections to a peer, or the zero Addr if the kernel chooses it.
 func (d dialer) source(to netip.AddrPort) netip.Addr {
-	if netip.Addr(d).Unmap().Is4() != to.Addr().Unmap().Is4() {
+	if netip.Addr(d).Unmap().Is4() != to.Addr().Unmap().Is4() || wellknown.IsInside(to.Addr()) {
 		return netip.Addr{}
 	}
 	return link.SourceFor(netip.Addr(d))

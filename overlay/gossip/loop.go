@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Run runs failure detection until ctx ends. It does not announce a leave when it stops, since the node's containers keep serving
@@ -41,6 +43,8 @@ type view struct {
 	// reached are the nodes whose port has accepted a connection from this node. For other nodes a timeout means nothing, since a
 	// firewall or NAT may block the port.
 	reached map[string]bool
+	// addrs are the addresses for which reached holds.
+	addrs map[string]netip.AddrPort
 	// suspects are the nodes that need checking; see suspect.
 	suspects map[string]suspect
 	leavers  map[string]leaver
@@ -191,9 +195,14 @@ func (s *view) record(r result, now time.Time) {
 
 // observe updates the view from memberlist. alive are the live members, and leaving are those of them that announce a leave.
 func (s *view) observe(self string, members []Member, alive, leaving map[string]bool) {
-	listed := map[string]bool{}
+	listed, before := map[string]bool{}, s.addrs
+	s.addrs = make(map[string]netip.AddrPort, len(members))
 	for _, m := range members {
-		listed[m.ID] = true
+		listed[m.ID], s.addrs[m.ID] = true, m.Addr
+		if wellknown.IsInside(before[m.ID].Addr()) != wellknown.IsInside(m.Addr.Addr()) { // the new way may not work yet
+			delete(s.reached, m.ID)
+			delete(s.suspects, m.ID)
+		}
 		if m.ID == self {
 			continue
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 func (g *Gossip) config(ring *memberlist.Keyring) *memberlist.Config {
@@ -147,6 +148,9 @@ func (g *Gossip) create(ring *memberlist.Keyring) (*roster, *transport, error) {
 	t, err := newTransport(bindIP(g.cfg.Addr.Addr()), g.cfg.Addr, ring, g.gate, g.receiveDirect)
 	if err != nil {
 		return nil, nil, fmt.Errorf("listen on port %s: %w", strconv.Itoa(int(g.cfg.Addr.Port())), err)
+	}
+	if err := t.serveInside(wellknown.InsideAddr(g.cfg.NodeID)); err != nil {
+		g.log.Warn("no gossip with nodes behind NAT", "error", err)
 	}
 	c := g.config(ring)
 	t.onUpdatesSent = func() { tick.Wake(g.updates) }

@@ -7,12 +7,14 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 const (
@@ -31,10 +33,10 @@ const (
 // unauthenticated senders can use, and delivers only messages that memberlist can process safely.
 type transport struct {
 	advertise netip.AddrPort
-	tcp       *net.TCPListener
-	udp       *net.UDPConn
-	checker   *checker
-	gate      *gate
+	// outside are the sockets at the advertised address, and inside those at the address inside WireGuard. They may be the same.
+	outside, inside sockets
+	checker         *checker
+	gate            *gate
 	// direct gets each decrypted packet with its source, and reports whether it has handled it.
 	direct func([]byte, netip.Addr) bool
 
@@ -49,47 +51,79 @@ type transport struct {
 	wg            sync.WaitGroup
 }
 
+// sockets are those of one address.
+type sockets struct {
+	tcp *net.TCPListener
+	udp *net.UDPConn
+}
+
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 // newTransport listens on bind, TCP and UDP, until Shutdown.
 func newTransport(bind net.IP, advertise netip.AddrPort, ring *memberlist.Keyring, g *gate, direct func([]byte, netip.Addr) bool) (*transport, error) {
-	tcp, udp, err := listen(bind, int(advertise.Port()))
+	s, err := listen(net.ListenConfig{}, bind, advertise.Port())
 	if err != nil {
 		return nil, err
 	}
-	for size := receiveBuffer; size > 0 && udp.SetReadBuffer(size) != nil; {
-		size /= 2
-	}
-	growSendBuffer(udp)
 	t := &transport{
-		advertise: advertise, tcp: tcp, udp: udp, checker: &checker{ring: ring}, gate: g, direct: direct,
+		advertise: advertise, outside: s, inside: s, checker: &checker{ring: ring}, gate: g, direct: direct,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), done: make(chan struct{}),
 		onUpdatesSent: func() {},
 	}
-	t.refuseStreams = sync.OnceFunc(func() { tcp.Close() }) // closing twice is harmless
+	t.refuseStreams = sync.OnceFunc(func() { // closing twice is harmless
+		t.outside.tcp.Close()
+		t.inside.tcp.Close()
+	})
 	t.close = sync.OnceValue(func() error {
 		close(t.done)
 		t.refuseStreams()
-		err := udp.Close()
+		err := t.outside.udp.Close()
+		t.inside.udp.Close()
 		t.wg.Wait()
 		return err
 	})
-	t.wg.Go(t.accept)
-	t.wg.Go(t.receive)
+	t.serve(s)
 	return t, nil
 }
 
-func listen(bind net.IP, port int) (*net.TCPListener, *net.UDPConn, error) {
-	tcp, err := net.ListenTCP("tcp", &net.TCPAddr{IP: bind, Port: port})
-	if err != nil {
-		return nil, nil, err
+// serveInside also listens at this node's address inside WireGuard, which need not exist yet. It must precede all other calls.
+func (t *transport) serveInside(addr netip.Addr) error {
+	if t.outside.tcp.Addr().(*net.TCPAddr).IP.IsUnspecified() {
+		return nil
 	}
-	deferAccept(tcp)
-	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: bind, Port: port})
-	if err != nil {
-		return nil, nil, errors.Join(err, tcp.Close())
+	freeBind := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
+		return raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_FREEBIND, 1) }) // else bind fails
+	}}
+	s, err := listen(freeBind, addr.AsSlice(), t.advertise.Port())
+	if err == nil {
+		t.inside = s
+		t.serve(s)
 	}
-	return tcp, udp, nil
+	return err
+}
+
+func (t *transport) serve(s sockets) {
+	for size := receiveBuffer; size > 0 && s.udp.SetReadBuffer(size) != nil; {
+		size /= 2
+	}
+	growSendBuffer(s.udp)
+	t.wg.Go(func() { t.accept(s.tcp) })
+	t.wg.Go(func() { t.receive(s.udp) })
+}
+
+func listen(c net.ListenConfig, bind net.IP, port uint16) (sockets, error) {
+	at := (&net.TCPAddr{IP: bind, Port: int(port)}).String()
+	tcp, err := c.Listen(context.Background(), "tcp", at)
+	if err != nil {
+		return sockets{}, err
+	}
+	udp, err := c.ListenPacket(context.Background(), "udp", at)
+	if err != nil {
+		return sockets{}, errors.Join(err, tcp.Close())
+	}
+	s := sockets{tcp.(*net.TCPListener), udp.(*net.UDPConn)}
+	deferAccept(s.tcp)
+	return s, nil
 }
 
 // deferAccept sets TCP_DEFER_ACCEPT, so that probes do not wake the daemon. The kernel then delivers a connection only when data
@@ -109,17 +143,17 @@ func growSendBuffer(udp *net.UDPConn) {
 
 // TryPort returns an error if the gossip ports for the advertised address addr cannot be opened now.
 func TryPort(addr netip.AddrPort) error {
-	tcp, udp, err := listen(bindIP(addr.Addr()), int(addr.Port()))
+	s, err := listen(net.ListenConfig{}, bindIP(addr.Addr()), addr.Port())
 	if err != nil {
 		return err
 	}
-	return errors.Join(tcp.Close(), udp.Close())
+	return errors.Join(s.tcp.Close(), s.udp.Close())
 }
 
 // accept passes on the streams that the gate admits, and closes the others.
-func (t *transport) accept() {
+func (t *transport) accept(tcp *net.TCPListener) {
 	for {
-		conn, err := t.tcp.AcceptTCP()
+		conn, err := tcp.AcceptTCP()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
@@ -148,10 +182,10 @@ func (t *transport) accept() {
 }
 
 // receive delivers the packets that pass the checker. It copies only those, so dropped packets are not buffered.
-func (t *transport) receive() {
+func (t *transport) receive(udp *net.UDPConn) {
 	buf := make([]byte, maxPacket)
 	for {
-		n, from, err := t.udp.ReadFromUDP(buf)
+		n, from, err := udp.ReadFromUDP(buf)
 		now := time.Now()
 		if err != nil {
 			select {
@@ -188,7 +222,11 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	_, err = t.udp.WriteTo(b, to)
+	from := t.outside
+	if wellknown.IsInside(to.AddrPort().Addr()) {
+		from = t.inside
+	}
+	_, err = from.udp.WriteTo(b, to)
 	if t.checker.hasUpdates(b) {
 		t.onUpdatesSent()
 	}
@@ -197,7 +235,15 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 
 // WriteToAddress implements memberlist.NodeAwareTransport.
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	return t.WriteTo(b, a.Addr)
+	return t.WriteTo(b, t.addrOf(a))
+}
+
+// addrOf returns where a node is called. Memberlist knows only what it advertises.
+func (t *transport) addrOf(a memberlist.Address) string {
+	if m, _ := t.gate.member(a.Name); wellknown.IsInside(m.Addr.Addr()) {
+		return m.Addr.String()
+	}
+	return a.Addr
 }
 
 // DialTimeout implements memberlist.Transport. The response is checked like a message on an incoming stream.
@@ -217,7 +263,7 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	return t.DialTimeout(a.Addr, timeout)
+	return t.DialTimeout(t.addrOf(a), timeout)
 }
 
 // PacketCh implements memberlist.Transport.

@@ -134,6 +134,11 @@ func (c *Netlink) PutAddr(name string, a netip.Addr) error {
 	if err := c.enableIPv6At(a, l.Attrs().Index); err != nil {
 		return err
 	}
+	if a.Is4() { // a strict reverse path filter would drop what arrives on the other WireGuard device during a key rotation
+		if err := PutSysctl("net/ipv4/conf/"+name+"/rp_filter", "2"); err != nil {
+			return err
+		}
+	}
 	// AddrReplace would notify all watchers, including our own, even if nothing changes.
 	if err := c.h.AddrAdd(l, hostAddr(a)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("address %s on %s: %w", a, name, err)

@@ -124,7 +124,8 @@ func (r *relay) fromNode(inside netip.Addr, b []byte) {
 		return
 	}
 	g := t.segmentOf(part.sender)
-	if g.Encrypted && (!inside.IsValid() || inside != t.Cluster.Encrypted[c.node].Inside) {
+	peer := t.Cluster.Encrypted[c.node]
+	if inside.IsValid() && inside != peer.Inside || !inside.IsValid() && (g.Encrypted || peer.Sealed) {
 		r.drop(dropNotEncrypted, 1)
 		return
 	}
@@ -169,17 +170,18 @@ func (r *relay) deliver(t *table, g *segment, p *packet) {
 // forward sends a packet to each other node that has a container which may receive it.
 func (r *relay) forward(t *table, g *segment, p *packet, number uint16) {
 	room := g.MTU
-	if g.Encrypted {
+	if g.Encrypted || len(t.Cluster.Encrypted) > 0 {
 		room -= ip6Header
 	}
 	parts := split(member{g.VNI, p.from}, number, p.data, room)
 	for node, members := range g.nodes {
+		encrypted := g.Encrypted || t.Cluster.Encrypted[node].Always
 		switch {
 		case !slices.ContainsFunc(members, func(to netip.Addr) bool { return t.allows(g.VNI, p, to) }):
 			r.drop(dropPolicy, len(members))
-		case g.Encrypted && t.Cluster.Encrypted[node].Ifindex == 0:
+		case encrypted && t.Cluster.Encrypted[node].Ifindex == 0:
 			r.drop(dropNotEncrypted, 1)
-		case r.toNode(t.Cluster, node, g.Encrypted, parts) != nil:
+		case r.toNode(t.Cluster, node, encrypted, parts) != nil:
 			r.drop(dropLost, 1)
 		}
 	}

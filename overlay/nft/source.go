@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/overlay/nft/table"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // SourceTable gives packets to other nodes the address that this node advertises, if their sender cannot choose it. WireGuard has
@@ -29,13 +30,13 @@ type Sender struct {
 }
 
 // senderFormat is the format of the comment of each rule. It changes whenever the rules do, so that old ones are replaced.
-const senderFormat = "from %s %d %d %d"
+const senderFormat = "source %s %d %d %d"
 
 // matches returns what each rule matches. The tunnel has no rule for IPv6, since nftables cannot update the
 // checksum of an outer packet whose inner checksum is left to the network card.
 func (s Sender) matches() (out [][]expr.Any) {
 	if s.Addr.Is4() {
-		out = append(out, rule.UDPPort(rule.DestinationPort, s.Tunnel))
+		out = append(out, append(rule.UDPPort(rule.DestinationPort, s.Tunnel), rule.NotWithin(wellknown.InsidePrefix(), rule.Destination)...))
 	}
 	for _, port := range s.WireGuard {
 		if port != 0 {

@@ -34,7 +34,7 @@ func concerns(e *nftables.MonitorEvent) bool {
 // change all the time.
 func isWatched(t *nftables.Table) bool {
 	return t != nil && slices.Contains([]string{
-		Table, OutputTable, TunnelTable, SourceTable, TransitTable, EgressTable, MetadataTable, bridge.EdgeTable, bridge.ArriveTable,
+		Table, OutputTable, TunnelTable, InsideTable, SourceTable, TransitTable, EgressTable, MetadataTable, bridge.EdgeTable, bridge.ArriveTable,
 		firewall.AdmitTable, firewall.RedirectTable, firewall.UserTable, firewall.OpenTable, firewall.NodesTable,
 	}, t.Name)
 }

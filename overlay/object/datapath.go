@@ -21,7 +21,7 @@ type (
 	Endpoint    struct{ Key datapath.EndpointKey } // datapath.Endpoint
 	Range       struct{ Key datapath.RangeKey }    // datapath.Endpoint: the router
 	Iface       struct{ Ifindex uint32 }           // datapath.Iface
-	Peer        struct{ Addr datapath.Addr }       // Present
+	Peer        struct{ Addr datapath.Addr }       // PeerFlags
 	OnLink      struct{ Addr datapath.Addr }       // datapath.OnLink
 	Direct      struct{ Addr datapath.Addr }       // uint32: device
 	Switches    struct{}                           // uint32
@@ -112,8 +112,11 @@ func (o Iface) describe() (kind, name string) {
 	return "interface", fmt.Sprintf("interface rule of device %d", o.Ifindex)
 }
 
+// PeerFlags has datapath.PeerKnown, and further such flags.
+type PeerFlags uint32
+
 func (Peer) rank() rank                      { return rankPeer }
-func (o Peer) put(k *Kernel, _ any) error    { return k.EBPF.Peers.Put(o.Addr, 1) }
+func (o Peer) put(k *Kernel, v any) error    { return k.EBPF.Peers.Put(o.Addr, uint32(v.(PeerFlags))) }
 func (o Peer) remove(k *Kernel, _ any) error { return k.EBPF.Peers.Delete(o.Addr) }
 func (o Peer) describe() (kind, name string) { return "peer", "peer " + o.Addr.Netip().String() }
 
@@ -232,7 +235,7 @@ func (k *Kernel) readTables(current Set) error {
 			}
 		}),
 		readTable(k.EBPF.Scrubbed, func(index, _ uint32) { current[Scrubbed{index}] = Present{} }),
-		readTable(k.EBPF.Peers, func(a datapath.Addr, _ uint32) { current[Peer{a}] = Present{} }),
+		readTable(k.EBPF.Peers, func(a datapath.Addr, flags uint32) { current[Peer{a}] = PeerFlags(flags) }),
 	)
 }
 

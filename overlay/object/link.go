@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Objects that are managed through netlink, and the type of their values.
@@ -256,7 +257,7 @@ func (k *Kernel) readRoutes(current Set) error {
 		return err
 	}
 	for to, r := range routes {
-		if InsidePrefix().Contains(to) {
+		if wellknown.IsInside(to) || InsidePrefix6().Contains(to) {
 			current[InsideRoute{to}] = r
 			continue
 		}
@@ -293,6 +294,6 @@ func (k *Kernel) readPolicyRoutes(current Set) error {
 	return errors.Join(herr, rerr, k.readEgress(current, rules))
 }
 
-// InsidePrefix returns the range of the addresses that nodes have inside WireGuard while the mesh
-// network or one with multicast is encrypted: a unique local range (RFC 4193).
-func InsidePrefix() netip.Prefix { return netip.MustParsePrefix("fd6d:6573:6877::/48") }
+// InsidePrefix6 returns the range of the addresses by which probes and multicast relays reach each other inside WireGuard. It is a unique
+// local range (RFC 4193). They use packet sockets, so the kernel needs no IPv6.
+func InsidePrefix6() netip.Prefix { return netip.MustParsePrefix("fd6d:6573:6877::/48") }

@@ -13,20 +13,21 @@ import (
 
 // Objects that are nftables rules, and the type of their values.
 type (
-	Masquerade struct{}                         // nft.Masquerade
-	Metadata   struct{ V6 bool }                // nft.Metadata
-	Untracked  struct{}                         // netip.AddrPort: this node's end of the tunnel
-	Sender     struct{}                         // nft.Sender
-	Accept     struct{ V6 bool }                // firewall.Accepting
-	Open       struct{}                         // firewall.Open
-	Opening    struct{ Place firewall.Opening } // firewall.Passes
-	NodePorts  struct{}                         // firewall.NodePorts
-	OpenFor    struct{ Addr netip.Addr }        // Present
-	Admit      struct{ V6 bool }                // Present
-	Output     struct{ V6 bool }                // Present
-	Redirect   struct{ V6 bool }                // Present
-	UserMarks  struct{}                         // Present
-	UserCall   struct{ Input firewall.Opening } // bool: no rule accepts packets before it
+	Masquerade  struct{}                         // nft.Masquerade
+	Metadata    struct{ V6 bool }                // nft.Metadata
+	Untracked   struct{}                         // netip.AddrPort: this node's end of the tunnel
+	InsideRules struct{}                         // nft.Inside
+	Sender      struct{}                         // nft.Sender
+	Accept      struct{ V6 bool }                // firewall.Accepting
+	Open        struct{}                         // firewall.Open
+	Opening     struct{ Place firewall.Opening } // firewall.Passes
+	NodePorts   struct{}                         // firewall.NodePorts
+	OpenFor     struct{ Addr netip.Addr }        // Present
+	Admit       struct{ V6 bool }                // Present
+	Output      struct{ V6 bool }                // Present
+	Redirect    struct{ V6 bool }                // Present
+	UserMarks   struct{}                         // Present
+	UserCall    struct{ Input firewall.Opening } // bool: no rule accepts packets before it
 	// Edge and the following exist only with DriverBridge.
 	Edge    struct{}                       // bridge.Edge
 	Source  struct{ Source bridge.Source } // Present: the container may send from this address
@@ -55,6 +56,13 @@ func (Untracked) put(_ *Kernel, v any) error { return nft.PutTunnel(v.(netip.Add
 func (Untracked) remove(*Kernel, any) error  { return nft.DeleteTunnel() }
 func (Untracked) describe() (kind, name string) {
 	return "untracked", "rules that keep the tunnel out of connection tracking"
+}
+
+func (InsideRules) rank() rank                 { return rankEdge }
+func (InsideRules) put(_ *Kernel, v any) error { return nft.PutInside(v.(nft.Inside)) }
+func (InsideRules) remove(*Kernel, any) error  { return nft.DeleteInside() }
+func (InsideRules) describe() (kind, name string) {
+	return "rules", "rules for this node's address inside WireGuard"
 }
 
 func (Sender) rank() rank                 { return rankUntracked }
@@ -194,7 +202,7 @@ func (k *Kernel) readRules(current Set) error {
 	read := Set{}
 	err := errors.Join(
 		k.readMasquerade(read), readMetadata(read), k.readSender(read), k.readAccept(read), k.readOpenings(read), readNodePorts(read),
-		readTransit(read))
+		readTransit(read), readInside(read))
 	if err != nil {
 		return err
 	}
@@ -231,6 +239,14 @@ func readMetadata(current Set) error {
 		}
 	}
 	return nil
+}
+
+func readInside(current Set) error {
+	inside, there, err := nft.InsideOf()
+	if there {
+		current[InsideRules{}] = inside
+	}
+	return err
 }
 
 func (k *Kernel) readSender(current Set) error {

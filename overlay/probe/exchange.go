@@ -38,8 +38,11 @@ type Result struct {
 	Small, Full, TCP Tally
 	// Complete says that no packet was lost in either direction.
 	Complete bool
-	// RoundTrip is the shortest time until a response, or zero if there was none.
+	// RoundTrip is the shortest time until a response, or zero if there was none. It leaves out the time that packets wait for the
+	// daemons, since both kernels note when they arrive.
 	RoundTrip time.Duration
+	// PeerEncrypts is the peer's Peer.Encrypts for this node, according to its last response.
+	PeerEncrypts bool
 
 	// largest is the largest of Plan.sizes that got a response.
 	largest int
@@ -171,6 +174,7 @@ type linkState struct {
 	tallies   [shapes]Tally
 	roundTrip time.Duration
 	largest   int
+	encrypts  bool
 }
 
 func newExchange(p Plan) *exchange {
@@ -189,7 +193,7 @@ func (e *exchange) request(to Link, s shape, length int) message {
 }
 
 // note records a message of a peer.
-func (e *exchange) note(m message, from Link) {
+func (e *exchange) note(m message, from Link, at time.Time) {
 	l := e.links[from]
 	if l == nil {
 		return
@@ -206,7 +210,10 @@ func (e *exchange) note(m message, from Link) {
 	request.answered = true
 	l.tallies[request.shape].Answered++
 	took := time.Since(request.sent)
-	l.roundTrip = min(cmp.Or(l.roundTrip, took), took)
+	if inKernels := at.Sub(request.sent) - m.held; inKernels > 0 { // unless a wall clock was set meanwhile
+		took = min(took, inKernels)
+	}
+	l.roundTrip, l.encrypts = min(cmp.Or(l.roundTrip, took), took), m.encrypts
 	if request.shape == shapeSized {
 		l.largest = max(l.largest, m.packetSize())
 	}
@@ -229,7 +236,7 @@ func (e *exchange) results() map[Link]Result {
 	for link, l := range e.links {
 		all[link] = Result{
 			Arrived: l.arrival(), Small: l.tallies[shapeSmall], Full: l.tallies[shapeFull], TCP: l.tallies[shapeTCP],
-			Complete: l.complete(), RoundTrip: l.roundTrip, largest: l.largest,
+			Complete: l.complete(), RoundTrip: l.roundTrip, PeerEncrypts: l.encrypts, largest: l.largest,
 		}
 	}
 	return all

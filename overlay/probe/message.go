@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"net/netip"
+	"time"
 )
 
 // magic begins a message.
@@ -48,6 +49,10 @@ type message struct {
 	exchange, serial uint32
 	// length is the size of a packet with shapeSized in bytes.
 	length int
+	// encrypts says that the sender encrypts all that it sends to the receiver.
+	encrypts bool
+	// held is the time from the arrival of the request in the kernel to its response.
+	held time.Duration
 }
 
 // packetSize returns the size that the packet of a message must have, or zero for the smallest one.
@@ -74,6 +79,11 @@ func (m message) appendTo(b []byte, length int) []byte {
 	for _, number := range []uint32{m.exchange, m.serial, uint32(m.length)} {
 		b = binary.BigEndian.AppendUint32(b, number)
 	}
+	encrypts := byte(0)
+	if m.encrypts {
+		encrypts = 1
+	}
+	b = binary.BigEndian.AppendUint64(append(b, encrypts), uint64(m.held))
 	return append(b, make([]byte, max(0, length-len(b)))...)
 }
 
@@ -88,6 +98,9 @@ func parseMessage(packet []byte) (m message, ok bool) {
 	m = message{
 		from: addr(0), size: int(number(16)), shape: shape(b[20]), to: addr(21),
 		withTCP: b[37] == 1, role: role(b[38]), exchange: number(39), serial: number(43), length: int(number(47)),
+	}
+	if len(b) >= length+9 { // messages of release 0.7 end before
+		m.encrypts, m.held = b[length] == 1, time.Duration(binary.BigEndian.Uint64(b[length+1:]))
 	}
 	return m, m.shape < shapes
 }

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 )
 
 // Routes says how probes get to the peers.
@@ -25,6 +26,8 @@ type Peer struct {
 	// Device is the index of the WireGuard device that has the peer's key, or zero if there is none. Inside is the peer's address there.
 	Device int
 	Inside netip.Addr
+	// Encrypts says that all packets of containers to the peer take WireGuard.
+	Encrypts bool
 }
 
 // Link is a way between this node and a peer: the tunnel, or WireGuard.
@@ -109,7 +112,7 @@ func (r *Responder) listen(t tap) error {
 		if t.carriesTCP() && !isIntactTCP(p) {
 			return
 		}
-		r.receive(m, Link{m.from, t.encrypted})
+		r.receive(m, Link{m.from, t.encrypted}, p.at)
 	})
 	if err != nil {
 		return err
@@ -128,22 +131,22 @@ func (r *Responder) isFromPeer(m message) bool {
 	return known && m.to == r.routes.Local
 }
 
-func (r *Responder) receive(m message, from Link) {
+func (r *Responder) receive(m message, from Link, at time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.isFromPeer(m) {
 		return
 	}
 	for _, e := range r.exchanges {
-		e.note(m, from)
+		e.note(m, from, at)
 	}
 	if m.role == roleRequest {
-		r.respond(m, from)
+		r.respond(m, from, at)
 	}
 }
 
-// respond sends the response to a request. r.mu is held.
-func (r *Responder) respond(request message, to Link) {
+// respond sends the response to a request that has arrived at a time. r.mu is held.
+func (r *Responder) respond(request message, to Link, at time.Time) {
 	response := request
 	response.role = roleResponse
 	switch {
@@ -152,6 +155,7 @@ func (r *Responder) respond(request message, to Link) {
 	case request.shape == shapeFull && r.sendsTCP(to):
 		r.send(message{shape: shapeTCP}, to)
 	}
+	response.held = time.Since(at)
 	r.send(response, to)
 }
 
@@ -165,6 +169,7 @@ func (r *Responder) send(m message, to Link) {
 		return
 	}
 	m.from, m.to, m.size, m.withTCP = r.routes.Local, to.Peer, r.fullSize(to), r.sendsTCP(to)
+	m.encrypts = peer.Encrypts
 	if to.Encrypted {
 		_ = r.routes.WireGuard.send(r.out, m, peer)
 		return

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/mdlayher/socket"
 	"golang.org/x/net/bpf"
@@ -67,6 +68,8 @@ type received struct {
 	data []byte
 	// trusted says that it needs no checksum, because it has never left the memory of a machine, as between virtual ones.
 	trusted bool
+	// at is when the kernel has received it, by the wall clock.
+	at time.Time
 }
 
 const (
@@ -107,6 +110,7 @@ func (t tap) listen(got func(message, received)) (*listener, error) {
 	err = cmp.Or(
 		conn.SetBPF(filter), conn.SetReadBuffer(receiveBuffer),
 		conn.SetsockoptInt(unix.SOL_PACKET, unix.PACKET_AUXDATA, 1), conn.SetsockoptInt(unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1),
+		conn.SetsockoptInt(unix.SOL_SOCKET, unix.SO_TIMESTAMPNS_NEW, 1),
 		conn.Bind(&unix.SockaddrLinklayer{Protocol: networkOrder(t.protocol), Ifindex: t.ifindex}),
 	)
 	if err != nil {
@@ -119,20 +123,34 @@ func (t tap) listen(got func(message, received)) (*listener, error) {
 
 func (l *listener) receive(offset int, got func(message, received)) {
 	defer close(l.ended)
-	data, control := make([]byte, snapLength), make([]byte, 64)
+	data, control := make([]byte, snapLength), make([]byte, 128)
 	for {
-		n, _, _, _, err := l.conn.Recvmsg(context.Background(), data, control, 0)
+		n, oobn, _, _, err := l.conn.Recvmsg(context.Background(), data, control, 0)
 		if errors.Is(err, unix.EBADF) || errors.Is(err, os.ErrClosed) {
 			return
 		}
 		if err != nil { // the kernel reports once that the device is down
 			continue
 		}
-		status := binary.NativeEndian.Uint32(control[unix.CmsgLen(0):]) // the first field of struct tpacket_auxdata, packet(7)
 		if m, ok := parseMessage(data[min(offset, n):n]); ok {
-			got(m, received{data[:n], status&unix.TP_STATUS_CSUMNOTREADY != 0})
+			got(m, describe(data[:n], control[:oobn]))
 		}
 	}
+}
+
+// describe returns a packet with what its control messages say.
+func describe(data, control []byte) received {
+	p := received{data: data, at: time.Now()}
+	messages, _ := unix.ParseSocketControlMessage(control) // the kernel has written them
+	for _, m := range messages {
+		switch m.Header.Level {
+		case unix.SOL_PACKET: // the status is the first field of struct tpacket_auxdata, see packet(7)
+			p.trusted = binary.NativeEndian.Uint32(m.Data)&unix.TP_STATUS_CSUMNOTREADY != 0
+		case unix.SOL_SOCKET:
+			p.at = time.Unix(int64(binary.NativeEndian.Uint64(m.Data)), int64(binary.NativeEndian.Uint64(m.Data[8:])))
+		}
+	}
+	return p
 }
 
 // close returns after the last call of got.

@@ -9,7 +9,7 @@ func TestFrameRoundTrip(t *testing.T) {
 	for addr, length := range map[string]int{"192.0.2.1": 1500 - 36, "2001:db8::1": 1500 - 56} {
 		local := netip.MustParseAddr(addr)
 		for s := range shapeTCP {
-			want := message{local, 1500, s, local.Next(), true, roleRequest, 7, 8, 900}
+			want := message{local, 1500, s, local.Next(), true, roleRequest, 7, 8, 900, true, 42}
 			frame := tunnelFrame(want)
 			if got, ok := parseMessage(frame[etherHeader:]); !ok || got != want {
 				t.Errorf("got %+v, want %+v", got, want)

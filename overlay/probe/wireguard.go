@@ -10,8 +10,8 @@ import (
 	"github.com/meshd/meshd/overlay/wellknown"
 )
 
-// WireGuard is the way of probes through WireGuard. They travel between the addresses that the nodes have inside, with the IP protocol
-// of the multicast relay, which both drivers leave to meshd.
+// WireGuard is the way of probes through WireGuard. They travel between the IPv6 addresses that the nodes have inside, with the IP
+// protocol of the multicast relay, which both drivers leave to meshd.
 type WireGuard struct {
 	// Devices are the indexes of the WireGuard devices, and MTU is theirs in bytes.
 	Devices []int

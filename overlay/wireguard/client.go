@@ -3,7 +3,6 @@ package wireguard
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 	"os"
 	"time"
 
@@ -14,8 +13,8 @@ import (
 // Client configures and reads the WireGuard devices of the network namespace that it was opened in.
 type Client struct {
 	wg *wgctrl.Client
-	// published are the endpoints that Put last configured, by device.
-	published map[string]map[Key]netip.AddrPort
+	// searches are those of the last Put, by device.
+	searches map[string]searches
 	// handshakes are the last ones that Put has seen, by device.
 	handshakes map[string]map[Key]handshake
 }
@@ -29,7 +28,7 @@ func Open() (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wireguard: %w", err)
 	}
-	return &Client{wg: c, published: map[string]map[Key]netip.AddrPort{}, handshakes: map[string]map[Key]handshake{}}, nil
+	return &Client{wg: c, searches: map[string]searches{}, handshakes: map[string]map[Key]handshake{}}, nil
 }
 
 // Close closes the client. The devices stay.
@@ -44,16 +43,13 @@ func (c *Client) Put(want Device) (map[Key]Status, error) {
 	if err := c.removeStalled(want, have); err != nil {
 		return nil, err
 	}
-	if diff := change(want, have, c.published[want.Name], time.Now()); diff != nil {
+	endpoints, searched := c.searches[want.Name].update(want, have, time.Now())
+	if diff := change(want, have, endpoints); diff != nil {
 		if err := c.wg.ConfigureDevice(want.Name, *diff); err != nil {
 			return nil, fmt.Errorf("configure %s: %w", want.Name, wrapMissing(err))
 		}
 	}
-	endpoints := make(map[Key]netip.AddrPort, len(want.Peers))
-	for key, p := range want.Peers {
-		endpoints[key] = p.Endpoint
-	}
-	c.published[want.Name] = endpoints
+	c.searches[want.Name] = searched
 	return statuses(have), nil
 }
 

@@ -6,18 +6,17 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"time"
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
-// change returns the configuration that turns have into want, or nil if they are equal. published are the
-// endpoints that were configured before.
+// change returns the configuration that turns have into want, or nil if they are equal. endpoints are those
+// to set.
 //
 // Before Linux 6.16 there is no call that removes a single address from a peer. So an address that no peer
 // should have any more is assigned to a temporary peer, which the same call removes. An address that another
 // peer gets moves by itself.
-func change(want Device, have *wgtypes.Device, published map[Key]netip.AddrPort, now time.Time) *wgtypes.Config {
+func change(want Device, have *wgtypes.Device, endpoints map[Key]netip.AddrPort) *wgtypes.Config {
 	var c wgtypes.Config
 	if private := wgtypes.Key(want.Private); have.PrivateKey != private {
 		c.PrivateKey = &private
@@ -51,11 +50,10 @@ func change(want Device, have *wgtypes.Device, published map[Key]netip.AddrPort,
 				pc.AllowedIPs = append(pc.AllowedIPs, netOf(a))
 			}
 		}
-		calls := p.Endpoint.IsValid()
-		if calls && (!there || moved(p, old, published[key], now)) {
-			pc.Endpoint = net.UDPAddrFromAddrPort(p.Endpoint)
+		if to, set := endpoints[key]; set {
+			pc.Endpoint = net.UDPAddrFromAddrPort(to)
 		}
-		if calls && old.PersistentKeepaliveInterval != keepalive {
+		if p.Endpoint.IsValid() && old.PersistentKeepaliveInterval != keepalive {
 			pc.PersistentKeepaliveInterval = new(keepalive)
 		}
 		if len(pc.AllowedIPs) > 0 || pc.Endpoint != nil || pc.PersistentKeepaliveInterval != nil {
@@ -69,16 +67,6 @@ func change(want Device, have *wgtypes.Device, published map[Key]netip.AddrPort,
 		return nil
 	}
 	return &c
-}
-
-// moved reports whether a known peer's endpoint must be set to the announced one: because the announcement
-// changed, or because the peer is silent.
-func moved(p Peer, old wgtypes.Peer, published netip.AddrPort, now time.Time) bool {
-	if old.Endpoint != nil && endpointOf(old.Endpoint) == p.Endpoint {
-		return false
-	}
-	announced := published.IsValid() && published != p.Endpoint
-	return announced || Status{Handshake: old.LastHandshakeTime}.Silent(now)
 }
 
 // sink removes addresses from their peers, through a temporary peer.

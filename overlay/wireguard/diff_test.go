@@ -74,11 +74,12 @@ func TestChangeReachesAnyState(t *testing.T) {
 		for range 10 {
 			want := randomDevice(rng)
 			before := maps.Clone(m.owner)
-			c := change(want, &m.d, nil, now)
+			endpoints, _ := searches{}.update(want, &m.d, now)
+			c := change(want, &m.d, endpoints)
 			if c != nil {
 				m.configure(t, *c, now)
 			}
-			if again := change(want, &m.d, nil, now); again != nil {
+			if again := change(want, &m.d, nil); again != nil {
 				t.Fatalf("a second change is needed: %+v", again)
 			}
 			got := map[netip.Prefix]Key{}
@@ -137,14 +138,36 @@ func TestRoamingPeer(t *testing.T) {
 		"at its announced address":     {here, there, time.Hour, false},
 		"after a restart, silent":      {netip.AddrPort{}, here, time.Hour, true},
 		"announces where it roamed to": {here, there, time.Minute, false},
+		"its router maps the port":     {here, netip.AddrPortFrom(there.Addr(), here.Port()), time.Minute, false},
 	} {
 		key := Key{1}
 		have := &wgtypes.Device{Peers: []wgtypes.Peer{{
 			PublicKey: wgtypes.Key(key), Endpoint: net.UDPAddrFromAddrPort(there), PersistentKeepaliveInterval: keepalive, LastHandshakeTime: now.Add(-c.heard),
 		}}}
-		got := change(Device{Peers: map[Key]Peer{key: {Endpoint: c.wanted}}}, have, map[Key]netip.AddrPort{key: c.published}, now)
-		if set := got != nil; set != c.set {
+		got, _ := searches{key: {announced: c.published}}.update(Device{Peers: map[Key]Peer{key: {Endpoint: c.wanted}}}, have, now)
+		if set := len(got) > 0; set != c.set {
 			t.Errorf("%s: %+v", what, got)
 		}
+	}
+}
+
+func TestEndpointsInTurn(t *testing.T) {
+	now, at := time.Now(), netip.MustParseAddrPort
+	p := Peer{Endpoint: at("192.0.2.1:51820"), Alternatives: []netip.AddrPort{at("192.0.2.1:999"), at("192.168.1.2:51820")}}
+	var s search
+	have := &wgtypes.Peer{}
+	for i, want := range slices.Concat([]netip.AddrPort{p.Endpoint}, p.Alternatives, []netip.AddrPort{p.Endpoint}) {
+		now = now.Add(attemptTime)
+		if got := s.next(p, have, now); got != want {
+			t.Fatalf("attempt %d: want %v, got %v", i, want, got)
+		}
+		have.Endpoint = net.UDPAddrFromAddrPort(want)
+		if got := s.next(p, have, now.Add(time.Second)); got.IsValid() {
+			t.Fatalf("attempt %d ends after a second", i)
+		}
+	}
+	have.ReceiveBytes, p.Lost = 92, true
+	if got := s.next(p, have, now.Add(time.Minute)); got.IsValid() {
+		t.Errorf("an endpoint that has responded is replaced by %v", got)
 	}
 }

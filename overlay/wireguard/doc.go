@@ -1,6 +1,6 @@
 // Package wireguard manages this node's WireGuard keys and the devices that encrypt packets between nodes.
 //
-// Package overlay does this for every network with the transport "wireguard". A program that uses overlay needs only two
+// Package overlay does this for encrypted networks and encrypted peers. A program that uses overlay needs only two
 // things from here: [PublicKey], which it passes from each node to the peers, and the helper process.
 //
 // # The helper process

@@ -106,9 +106,9 @@ func serve(name, size string) error {
 		return errors.Join(err, t.Close())
 	}
 	logger := &device.Logger{Verbosef: device.DiscardLogf, Errorf: log.New(os.Stderr, "wireguard-go "+name+": ", log.LstdFlags).Printf}
-	bind := conn.NewDefaultBind()
+	var bind conn.Bind = fragmenting{conn.NewDefaultBind()}
 	if name == wellknown.VPNTunnel {
-		bind = &serverBind{Bind: bind}
+		bind = &serverBind{Bind: conn.NewDefaultBind()}
 	}
 	if udpgso.Broken() {
 		bind = unsegmented{bind}

@@ -22,6 +22,8 @@ type PublicKey struct {
 	Key   Key
 	// Port is the UDP port of the key's device.
 	Port uint16
+	// MappedPort is the port that a router has given to the device's packets, or zero if that is unknown.
+	MappedPort uint16 `json:",omitempty"`
 }
 
 // privateKey is one key in the format on disk.
@@ -101,6 +103,14 @@ func (r *Keyring) Move(port uint16) (changed bool) {
 	changed, r.port = r.port != port, port
 	r.unsaved = r.unsaved || changed
 	return changed
+}
+
+// Port returns the port of even epochs, or zero if no key has been stored with one.
+func (r *Keyring) Port() uint16 {
+	if len(r.keys) == 0 {
+		return 0
+	}
+	return r.keys[0].Port
 }
 
 // Retire deletes all keys except the newest.

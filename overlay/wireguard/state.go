@@ -23,8 +23,8 @@ type Device struct {
 	// Port is the device's UDP port.
 	Port  uint16
 	Peers map[Key]Peer
-	// Addr is the node's own address inside WireGuard. It is invalid if no packets are for the node itself.
-	Addr netip.Addr
+	// Addrs are the node's own addresses inside WireGuard.
+	Addrs []netip.Addr
 }
 
 // Peer is a peer of a device: another node.
@@ -32,6 +32,10 @@ type Peer struct {
 	// Endpoint is the address that the node announced. It is used until packets arrive from another address,
 	// as from behind NAT, and again when the peer is silent. Without one, the peer has to call.
 	Endpoint netip.AddrPort
+	// Alternatives are tried in turn with Endpoint while the peer is silent.
+	Alternatives []netip.AddrPort
+	// Lost says that the peer counts as silent, although its session has not expired yet.
+	Lost bool
 	// Allowed are the addresses that the peer may send from, and that are routed to it.
 	Allowed []netip.Addr
 	// Ranges are further such addresses.

@@ -11,7 +11,7 @@ COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test
 bench: setup build ## the start of tasks, against the last release
 	go run ./test/bench $(COMPARE) create
 
-bench-net: setup build ## the network, against the last release
+bench-net: setup build bench-encryption ## the network: encrypted, and in a trusted subnet against the last release
 	go run ./test/bench $(COMPARE) net
 
 bench-vpn: setup build ## a cluster whose nodes are in a VPN
@@ -31,7 +31,7 @@ bench-socket: ROUNDS = 100
 bench-socket: setup build ## the engine's commands through meshd, against the last release
 	go run ./test/bench $(COMPARE) socket
 
-bench-encryption: setup build ## an encrypted network against plain WireGuard
+bench-encryption: setup build ## the default path between nodes, against a bare WireGuard device
 	go run ./test/bench -rounds 5 encryption
 
 # Measures failover after the holder of a floating address, the leader or a worker loses power. Takes a quarter of an hour.
@@ -46,7 +46,8 @@ bench-steady: setup build build/bench/keepalived.tar ## false moves of a floatin
 build/bench/keepalived.tar: test/bench/keepalived-image.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@test/bench/keepalived-image.sh $@
 
-bench-swarm: setup build ## services, against Docker Swarm and the last release
+bench-swarm: setup build ## services against Docker Swarm: encrypted, and in a trusted subnet also against the last release
+	go run ./test/bench -rounds $(ROUNDS) -encrypted swarm
 	go run ./test/bench $(COMPARE) swarm
 
 # From a finished build until three nodes serve it: Docker Swarm with a registry, and meshd without.

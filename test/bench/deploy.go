@@ -109,7 +109,7 @@ func benchDeploy(ctx context.Context, l *lab.Lab, o netOptions, registry string)
 // prepare starts the container of the client, and deploys the first version, which brings the base to all nodes.
 func (d *deployer) prepare(ctx context.Context) (err error) {
 	d.vips = hasIPVS()
-	if err := errors.Join(d.whole(ctx), d.onNetwork(ctx, "bench", nil)); err != nil {
+	if err := errors.Join(d.whole(ctx), d.onNetwork(ctx, "bench")); err != nil {
 		return err
 	}
 	caller := d.replicas("caller", 1, "sleep")

@@ -13,8 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
@@ -24,7 +25,7 @@ func encryptionModes() []mode {
 	return slices.Insert(netModes(), 1, mode{"stream", "Gbit/s, eight streams at once", 8e-9, eight})
 }
 
-// benchEncryption compares an encrypted network to unencrypted ones and to a WireGuard device that is configured without meshd.
+// benchEncryption compares the default path between nodes to a WireGuard device that is configured without meshd.
 func benchEncryption(ctx context.Context, l *lab.Lab, o netOptions) (err error) {
 	b, err := newNetBench(ctx, l, o, encryptionModes())
 	if err != nil {
@@ -38,41 +39,34 @@ func benchEncryption(ctx context.Context, l *lab.Lab, o netOptions) (err error) 
 		stop := b.serveOn("node2", addr)
 		defer func() { err = errors.Join(err, stop()) }()
 	}
-	plain, err := b.pair(ctx, "clear")
+	if err := b.onNetwork(ctx, "bench"); err != nil {
+		return err
+	}
+	spec := b.replicas("far", 1, "sample", "bench-serve")
+	spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: netPort, PublishedPort: published}}}
+	far, err := b.start(ctx, spec, "node2")
 	if err != nil {
 		return err
 	}
-	tunnelled, err := b.service(ctx, "tunnelled", tunnelOnly, "sample", "bench-serve")
-	if err != nil {
-		return err
-	}
-	encrypted, err := b.pair(ctx, "encrypted", store.OptionEncrypted)
+	caller, err := b.service(ctx, "caller", "node1", "sleep")
 	if err != nil {
 		return err
 	}
 	rawNodes := "node to node, " + raw.kind
-	ways := []way{
+	ofRaw := []string{rawNodes}
+	return b.compare(ctx, []way{
 		{name: bareNodes, node: "node1", target: at(b.address["node2"], netPort)},
 		{name: rawNodes, node: "node1", target: at(raw.addr, netPort), against: []string{bareNodes}},
-		{name: acrossNodes, node: "node1", pid: plain.caller.pid, target: at(plain.far.addr, netPort), against: []string{bareNodes}},
-		{name: byVXLAN, node: "node1", pid: plain.caller.pid, target: at(tunnelled.addr, netPort), against: []string{acrossNodes}},
-		{
-			name: "container to container, across nodes, encrypted", node: "node1", pid: encrypted.caller.pid, target: at(encrypted.far.addr, netPort),
-			against: []string{rawNodes, acrossNodes, byVXLAN},
-		},
-	}
-	return b.compare(ctx, ways)
+		{name: "task to task, " + raw.kind, node: "node1", pid: caller.pid, target: at(far.addr, netPort), against: ofRaw, goal: 0.9},
+		{name: "published port, " + raw.kind, node: lab.Client, target: at(b.address["node1"], published), against: ofRaw},
+	})
 }
 
 // pair is two containers on their own network.
 type pair struct{ caller, far instance }
 
-func (b *netBench) pair(ctx context.Context, name string, options ...string) (p pair, err error) {
-	set := map[string]string{}
-	for _, o := range options {
-		set[o] = ""
-	}
-	if err := b.onNetwork(ctx, name, set); err != nil {
+func (b *netBench) pair(ctx context.Context, name string) (p pair, err error) {
+	if err := b.onNetwork(ctx, name); err != nil {
 		return p, err
 	}
 	if p.far, err = b.service(ctx, name+"-far", "node2", "sample", "bench-serve"); err != nil {
@@ -118,7 +112,7 @@ func (b *netBench) tunnel(program string, nodes ...string) (t rawTunnel, err err
 			return t, err
 		}
 		keys[i], ends[i].Device, ends[i].Far = own.Public()[0].Key, own.Devices()[0], inside[1-i]
-		ends[i].Device.Name, ends[i].Device.Addr = rawName, inside[i]
+		ends[i].Device.Name, ends[i].Device.Addrs = rawName, inside[i:i+1]
 	}
 	for i, e := range ends {
 		outside, err := netip.ParseAddr(b.address[nodes[1-i]])
@@ -187,7 +181,7 @@ func makeRaw([]string) error {
 		return err
 	}
 	// Package link manages only the routes of meshd.
-	said, err := exec.Command("ip", "address", "add", e.Device.Addr.String(), "peer", e.Far.String(), "dev", rawName).CombinedOutput()
+	said, err := exec.Command("ip", "address", "add", e.Device.Addrs[0].String(), "peer", e.Far.String(), "dev", rawName).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("ip address add: %w: %s", err, bytes.TrimSpace(said))
 	}

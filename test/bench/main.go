@@ -87,6 +87,8 @@ type benchmark struct {
 	run             func(context.Context, *lab.Lab) error
 }
 
+var encrypted = flag.Bool("encrypted", false, "let the nodes encrypt, as by default, instead of trusting the lab's subnet")
+
 func run(ctx context.Context) error {
 	rounds := flag.Int("rounds", 7, "number of measurements per figure")
 	meshd := flag.String("meshd", "bin/meshd", "path of the daemon to measure")
@@ -112,7 +114,7 @@ func run(ctx context.Context) error {
 		"steady":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchSteady(ctx, l, options) }},
 		"create":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchCreate(ctx, l, options, *figures) }},
 		"deploy":     {*nodes, 1, func(ctx context.Context, l *lab.Lab) error { return benchDeploy(ctx, l, options, *registry) }},
-		"encryption": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchEncryption(ctx, l, options) }},
+		"encryption": {2, 1, func(ctx context.Context, l *lab.Lab) error { return benchEncryption(ctx, l, options) }},
 		"failover":   {failoverNodes, 3, func(ctx context.Context, l *lab.Lab) error { return benchFailover(ctx, l, *rounds, *sample) }},
 		"net": {3, 1, func(ctx context.Context, l *lab.Lab) error {
 			return benchmark{nodes: 3, managers: 1}.inLab(ctx, "benchruled", *meshd, *image, func(ctx context.Context, ruled *lab.Lab) error {
@@ -162,7 +164,7 @@ func (b benchmark) inLab(ctx context.Context, purpose, meshd, image string, use 
 	defer os.RemoveAll(dir)
 	everywhere, there := "--prefer-offline-images", "" // the lab's engines use no registry
 	switch flag.Arg(0) {
-	case "net", "encryption":
+	case "net":
 		there = "--direct-routing=off"
 	case "connections":
 		there = smallLimit
@@ -180,6 +182,7 @@ func (b benchmark) inLab(ctx context.Context, purpose, meshd, image string, use 
 	l, err := lab.Up(ctx, lab.Options{
 		Name: name, Nodes: b.nodes, Managers: b.managers, Meshd: runs, Progress: os.Stderr,
 		EngineBridge: flag.Arg(0) == "net", Bare: flag.Arg(0) == "vpn",
+		Trusted: !*encrypted && flag.Arg(0) != "encryption" && purpose != "benchbase", // release 0.7 trusts every subnet
 	})
 	defer func() {
 		err = errors.Join(err, lab.Down(context.WithoutCancel(ctx), name, os.Stderr))

@@ -131,8 +131,8 @@ func flagged(dir, meshd, everywhere, there string) (string, error) {
 }
 
 // onNetwork creates a network, to which the services that are created next are attached.
-func (b *netBench) onNetwork(ctx context.Context, name string, options map[string]string) error {
-	n, err := b.api.NetworkCreate(ctx, name, client.NetworkCreateOptions{Driver: "overlay", Scope: "swarm", Options: options})
+func (b *netBench) onNetwork(ctx context.Context, name string) error {
+	n, err := b.api.NetworkCreate(ctx, name, client.NetworkCreateOptions{Driver: "overlay", Scope: "swarm"})
 	b.network = n.ID
 	return err
 }

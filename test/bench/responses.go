@@ -28,7 +28,7 @@ func benchResponses(ctx context.Context, l *lab.Lab, o netOptions) error {
 		return err
 	}
 	b.duration, b.launcher = responsesTime, []string{"taskset", "-c", responsesCPU}
-	if err := b.onNetwork(ctx, "bench", nil); err != nil {
+	if err := b.onNetwork(ctx, "bench"); err != nil {
 		return err
 	}
 	caller, err := b.service(ctx, "caller", "node1", "sleep")

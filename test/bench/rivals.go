@@ -96,7 +96,7 @@ func (r *rival) deploy(ctx context.Context) error {
 	if err := r.whole(ctx); err != nil {
 		return err
 	}
-	if err := r.onNetwork(ctx, "bench", nil); err != nil {
+	if err := r.onNetwork(ctx, "bench"); err != nil {
 		return err
 	}
 	server := r.replicas("server", 1, "sample", "bench-serve")

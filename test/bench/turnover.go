@@ -42,7 +42,7 @@ func benchTurnover(ctx context.Context, l *lab.Lab, o turnoverOptions) (err erro
 	for _, r := range []*rival{{netBench: theirs, name: t.columns[0], tasks: turnoverTasks}, {netBench: ours, name: t.columns[1], tasks: turnoverTasks}} {
 		host := r.address["node1"]
 		labels := map[string]string{"mesh.http.host": host, "mesh.http.tls": "off"}
-		if err := errors.Join(r.whole(ctx), r.onNetwork(ctx, "bench", nil)); err != nil {
+		if err := errors.Join(r.whole(ctx), r.onNetwork(ctx, "bench")); err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}
 		if r.netBench == theirs {

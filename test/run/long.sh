@@ -64,6 +64,8 @@ step_simulations() {
 }
 # no client loses or splits data with default settings, for 100 seeds
 step_data() { e2e Data -e2e.data-seeds="$(size 12 100)"; }
+# generated sites behind routers form one encrypted mesh
+step_sites() { e2e Sites -e2e.sites.seeds="$(size 2 50)"; }
 # databases through 200 faults, transfers through power cuts, and 60 mistakes of an operator
 step_drills() {
 	test/tools/setup.sh disks

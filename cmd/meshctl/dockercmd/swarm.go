@@ -8,8 +8,6 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
-
-	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // WarnAboutManagers makes the commands that add nodes or change the swarm or its managers print the warnings of
@@ -31,34 +29,27 @@ func WarnAboutManagers(dockerCLI command.Cli, all []*cobra.Command) {
 	}
 }
 
-// EncryptingAPI adds the label for --encrypt to new swarms.
-type EncryptingAPI struct {
-	client.APIClient
-	Which string
-}
-
-// SwarmInit implements client.APIClient.
-func (e EncryptingAPI) SwarmInit(ctx context.Context, o client.SwarmInitOptions) (client.SwarmInitResult, error) {
-	if e.Which != "all" && e.Which != "opt-in" {
-		return client.SwarmInitResult{}, fmt.Errorf("--encrypt %q: want all or opt-in", e.Which)
-	}
-	o.Spec.Labels = map[string]string{label.Encrypt: e.Which}
-	return e.APIClient.SwarmInit(ctx, o)
-}
-
-// LabellingAPI adds labels to updates of the swarm.
+// LabellingAPI adds labels to new swarms, and to updates of the swarm.
 type LabellingAPI struct {
 	client.APIClient
 	Labels map[string]string
 }
 
+// SwarmInit implements client.APIClient.
+func (l LabellingAPI) SwarmInit(ctx context.Context, o client.SwarmInitOptions) (client.SwarmInitResult, error) {
+	o.Spec.Labels = l.with(o.Spec.Labels)
+	return l.APIClient.SwarmInit(ctx, o)
+}
+
 // SwarmUpdate implements client.APIClient.
 func (l LabellingAPI) SwarmUpdate(ctx context.Context, o client.SwarmUpdateOptions) (client.SwarmUpdateResult, error) {
-	labels := maps.Clone(o.Spec.Labels)
-	if labels == nil {
-		labels = map[string]string{}
-	}
-	maps.Copy(labels, l.Labels)
-	o.Spec.Labels = labels
+	o.Spec.Labels = l.with(o.Spec.Labels)
 	return l.APIClient.SwarmUpdate(ctx, o)
+}
+
+func (l LabellingAPI) with(others map[string]string) map[string]string {
+	labels := map[string]string{}
+	maps.Copy(labels, others)
+	maps.Copy(labels, l.Labels)
+	return labels
 }

@@ -30,6 +30,8 @@ type Options struct {
 	// live-restore is disabled, because the engines do not support it in a swarm. It implies
 	// EngineBridge.
 	EngineSwarm bool
+	// Trusted makes the lab's subnet a trusted one of the swarm, so that the nodes do not encrypt.
+	Trusted bool
 	// IPv6Only gives the machines only IPv6 addresses, which the swarm then uses. By default they
 	// have both, and the swarm uses IPv4.
 	IPv6Only bool
@@ -193,7 +195,7 @@ func (l *Lab) createRecord(o Options) (record, error) {
 		return record{}, err
 	}
 	r := record{Name: o.Name, Boot: bootID(), Subnet: subnet, IPv6Only: o.IPv6Only, Meshd: o.Meshd, EngineBridge: o.EngineBridge, EngineSwarm: o.EngineSwarm}
-	r.Internet = o.Internet
+	r.Internet, r.Trusted = o.Internet, o.Trusted
 	if hasIPv6() {
 		r.Subnet6 = subnet6(subnet)
 	}

@@ -38,6 +38,8 @@ type record struct {
 	// Internet is Options.Internet, and Gateway the process that connects the lab to it.
 	Internet bool    `json:"internet,omitempty"`
 	Gateway  process `json:"gateway,omitzero"`
+	// Trusted is Options.Trusted.
+	Trusted bool `json:"trusted,omitempty"`
 	// Beside is set after AddMeshd.
 	Beside bool         `json:"beside,omitempty"`
 	Nodes  []nodeRecord `json:"nodes"`

@@ -58,9 +58,15 @@ func (f swarmBuilder) makeSwarm(ctx context.Context) error {
 		return err
 	}
 	defer api.Close()
+	labels := map[string]string{label.ACME: web.Internal} // no authority knows names of a lab
+	if f.Trusted && f.IPv6Only {
+		labels[label.Trusted] = f.Subnet6.String()
+	} else if f.Trusted {
+		labels[label.Trusted] = f.Subnet.String()
+	}
 	_, err = api.SwarmInit(ctx, client.SwarmInitOptions{
 		ListenAddr: f.listenAddr(), AdvertiseAddr: first.Address.String(),
-		Spec: swarm.Spec{Annotations: swarm.Annotations{Labels: map[string]string{label.ACME: web.Internal}}}, // no authority knows names of a lab
+		Spec: swarm.Spec{Annotations: swarm.Annotations{Labels: labels}},
 	})
 	if err != nil {
 		return fmt.Errorf("%s: swarm init: %w", first.Name, err)

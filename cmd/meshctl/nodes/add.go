@@ -30,12 +30,15 @@ import (
 
 // AddOptions contains the flags of node add.
 type AddOptions struct {
-	Package              string
-	Manager, BesideSwarm bool
+	Package, AdvertiseAddr string
+	Manager, BesideSwarm   bool
 }
 
 // Add sets up hosts over ssh, and lets them join the swarm.
 func Add(ctx context.Context, dockerCLI command.Cli, hosts []string, o AddOptions) error {
+	if _, err := netip.ParseAddr(o.AdvertiseAddr); err == nil && len(hosts) > 1 {
+		return errors.New("several machines cannot advertise one address: add them one by one, or name an interface")
+	}
 	logins := make([]login, len(hosts))
 	for i, host := range hosts {
 		var err error
@@ -49,6 +52,9 @@ func Add(ctx context.Context, dockerCLI command.Cli, hosts []string, o AddOption
 	}
 	if o.BesideSwarm && !slices.Contains(join, besideSwarm) {
 		join = append(join, besideSwarm)
+	}
+	if o.AdvertiseAddr != "" {
+		join = append(join, "--advertise-addr="+o.AdvertiseAddr)
 	}
 	file, err := readPackage(ctx, o.Package)
 	if err != nil {

@@ -34,29 +34,37 @@ func ShowLevel(ctx context.Context, dockerCLI command.Cli) error {
 	return nil
 }
 
-// holdAttempts limits how often ChangeHold tries again after another client has changed the swarm.
-const holdAttempts = 5
-
 // ChangeHold replaces the holder of the level by the result of change, and returns that. The empty string is nobody.
 func ChangeHold(ctx context.Context, api client.SwarmAPIClient, change func(holder string) string) (holder string, err error) {
-	for range holdAttempts {
+	return changeLabel(ctx, api, label.HoldLevel, change)
+}
+
+// labelAttempts limits how often changeLabel tries again after another client has changed the swarm.
+const labelAttempts = 5
+
+// changeLabel replaces a label of the swarm by the result of change, and returns that. The empty string removes it.
+func changeLabel(ctx context.Context, api client.SwarmAPIClient, key string, change func(string) string) (value string, err error) {
+	for range labelAttempts {
 		var s client.SwarmInspectResult
-		if s, err = api.SwarmInspect(ctx, client.SwarmInspectOptions{}); err != nil {
+		s, err = api.SwarmInspect(ctx, client.SwarmInspectOptions{})
+		if err != nil {
 			return "", err
 		}
 		spec := s.Swarm.Spec
-		if holder = change(spec.Labels[label.HoldLevel]); holder == spec.Labels[label.HoldLevel] {
-			return holder, nil
+		value = change(spec.Labels[key])
+		if value == spec.Labels[key] {
+			return value, nil
 		}
 		spec.Labels = map[string]string{}
 		maps.Copy(spec.Labels, s.Swarm.Spec.Labels)
-		if spec.Labels[label.HoldLevel] = holder; holder == "" {
-			delete(spec.Labels, label.HoldLevel)
+		spec.Labels[key] = value
+		if value == "" {
+			delete(spec.Labels, key)
 		}
 		_, err = api.SwarmUpdate(ctx, client.SwarmUpdateOptions{Version: s.Swarm.Version, Spec: spec})
 		if err == nil || !strings.Contains(err.Error(), "out of sequence") {
 			break
 		}
 	}
-	return holder, err
+	return value, err
 }

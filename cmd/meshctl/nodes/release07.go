@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -261,4 +263,44 @@ func metadataServices(s survey) []string {
 func registryLogins(s survey) []string {
 	return s.notice(`"compose up" will store a registry login for %s only if that is needed; to store it anyway, add --with-registry-auth`,
 		func(_ swarm.ServiceSpec, c *swarm.ContainerSpec) bool { return label.InProject(c) })
+}
+
+// encryptedTraffic announces the encryption between nodes, and proposes to trust the VPNs that they already use.
+func encryptedTraffic(s survey) []string {
+	if s.size < 2 || s.labels[label.Encrypt] == store.EncryptAll {
+		return nil
+	}
+	const says = "nodes will encrypt all traffic between them once it passes their UDP ports 51820 and 51821"
+	if s.trusted != "" {
+		return []string{says + "; trusted subnets: " + s.trusted}
+	}
+	var vpns []string
+	for _, n := range s.nodes {
+		if n.vpn.IsValid() && !slices.Contains(vpns, n.vpn.String()) {
+			vpns = append(vpns, n.vpn.String())
+		}
+	}
+	if len(vpns) > 0 {
+		return []string{says + "; they already use a VPN, so avoid encrypting twice with --trusted-subnets " + strings.Join(vpns, ",")}
+	}
+	return []string{says + "; to keep a private network unencrypted, which is faster, add --trusted-subnets SUBNET"}
+}
+
+// vpnSubnet returns the subnet of an address of a machine, if that is on a device without a link layer (ARPHRD_NONE).
+func vpnSubnet(ctx context.Context, l login, address string) netip.Prefix {
+	addr, err := netip.ParseAddr(address)
+	if err != nil {
+		return netip.Prefix{}
+	}
+	script := `set -- $(PATH=$PATH:/usr/sbin:/sbin ip -o address show to ` + addr.WithZone("").String() + ` 2>/dev/null </dev/null) - - - -
+[ "$(cat "/sys/class/net/$2/type" 2>/dev/null)" != 65534 ] || fact vpn "$4"
+`
+	facts, _ := l.run(ctx, script, nil, io.Discard, io.Discard) // without them there is no proposal
+	subnet, _ := netip.ParsePrefix(facts["vpn"])
+	if tailnet := netip.MustParsePrefix("100.64.0.0/10"); subnet.IsSingleIP() && tailnet.Contains(addr) {
+		return tailnet
+	} else if subnet.IsSingleIP() {
+		return netip.Prefix{}
+	}
+	return subnet.Masked()
 }

@@ -1,9 +1,11 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -29,7 +31,7 @@ var (
 	// risks has one check for each default that this release changes, if the change can harm a running service.
 	risks = []check{unpinnedVolumes, newlyPinned, jobsWithoutRetry, unlimitedLogs, ignoredUserChains, plainHTTP}
 	// notices are about new defaults that take nothing from a running task, or only what it should never have had. They stop no upgrade.
-	notices = []check{publishedPorts, readOnlySockets, hiddenVariables, privateNames, metadataServices, registryLogins}
+	notices = []check{encryptedTraffic, publishedPorts, readOnlySockets, hiddenVariables, privateNames, metadataServices, registryLogins}
 )
 
 // survey describes a cluster before its upgrade.
@@ -37,7 +39,11 @@ type survey struct {
 	// declared is the result of declaredVolumes.
 	declared map[string]map[string]struct{}
 	// labels are those of the swarm.
-	labels   map[string]string
+	labels map[string]string
+	// trusted is the value that label.Trusted will have.
+	trusted string
+	// size is the number of all nodes.
+	size     int
 	services []swarm.Service
 	problems report.Problems
 	http     web.Status
@@ -51,6 +57,8 @@ type surveyedNode struct {
 	// flags has the names of the flags in MESHD_FLAGS, without dashes.
 	flags     []string
 	dataPlane report.Check
+	// vpn is the subnet of the VPN in which the node has its address, or zero.
+	vpn netip.Prefix
 }
 
 // checkFailed is the exit status of a check that has found something.
@@ -108,19 +116,20 @@ func checkSkew(ctx context.Context, api client.APIClient) error {
 	return refusal(fmt.Sprintf("its level is %d, and a rolling upgrade needs level %d: %s", level.Level, store.Floor, step))
 }
 
-// checkRisks runs all checks for an upgrade of nodes, and prints the notices. With force, it returns the risks as a warning instead of an
+// checkRisks runs all checks for an upgrade of nodes, and prints the notices. With Force, it returns the risks as a warning instead of an
 // error.
-func checkRisks(ctx context.Context, dockerCLI command.Cli, nodes []swarm.Node, logins map[string]login, force bool) (string, error) {
+func checkRisks(ctx context.Context, dockerCLI command.Cli, nodes []swarm.Node, logins map[string]login, o UpgradeOptions) (string, error) {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n swarm.Node) bool { return (&store.Node{Node: n}).Capability() >= store.Capability })
 	if len(nodes) == 0 {
 		return "", nil
 	}
 	s, err := takeSurvey(ctx, dockerCLI.Client(), nodes, logins)
-	if err != nil && force {
+	if err != nil && o.Force {
 		return err.Error(), nil
 	} else if err != nil {
 		return "", err
 	}
+	s.trusted = cmp.Or(o.Trusted, s.labels[label.Trusted])
 	if found := s.run(notices); len(found) > 0 {
 		fmt.Fprintln(dockerCLI.Err(), "Note:", listFindings(noticeHeading, found))
 	}
@@ -132,7 +141,7 @@ func checkRisks(ctx context.Context, dockerCLI command.Cli, nodes []swarm.Node, 
 		return "", refusal(blocking...)
 	case len(risky) == 0:
 		return "", nil
-	case force:
+	case o.Force:
 		return listFindings(riskHeading, risky), nil
 	}
 	return "", cli.StatusError{StatusCode: checkFailed, Status: listFindings(riskHeading, risky) + riskAdvice}
@@ -171,8 +180,9 @@ func takeSurvey(ctx context.Context, api client.APIClient, nodes []swarm.Node, l
 	if err := meshapi.New(api).Get(ctx, report.NetPath+"checks", nil, &dataPlanes); err != nil {
 		return s, fmt.Errorf("check the firewalls of the nodes: %w", err)
 	}
+	s.size = len(dataPlanes.Reports)
 	for _, n := range nodes {
-		node := surveyedNode{name: n.Description.Hostname}
+		node := surveyedNode{name: n.Description.Hostname, vpn: vpnSubnet(ctx, logins[n.ID], n.Status.Addr)}
 		node.flags, err = configuredFlags(ctx, logins[n.ID])
 		if err != nil {
 			return s, fmt.Errorf("check node %s: %w", node.name, err)

@@ -26,13 +26,18 @@ import (
 // UpgradeOptions are the flags of `node upgrade`.
 type UpgradeOptions struct {
 	Package, User string
-	Check, Force  bool
+	// Trusted is the value for label.Trusted, or "" to leave it.
+	Trusted      string
+	Check, Force bool
 }
 
 // Upgrade installs a package on the nodes in refs, or on all nodes, one after the other.
 func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, o UpgradeOptions) error {
 	if o.Package == "" && !o.Check {
 		return errors.New("--package is empty: want a .deb or .rpm")
+	}
+	if _, err := label.ParseTrusted(o.Trusted); err != nil {
+		return fmt.Errorf("--trusted-subnets: %w", err)
 	}
 	api := dockerCLI.Client()
 	file, err := readPackage(ctx, o.Package)
@@ -57,7 +62,7 @@ func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, o Upgrad
 				"Name the user with --user, or say how ssh reaches the node: meshctl node update --label-add %s=USER@HOST %s", n.Description.Hostname, err, label.SSH, n.ID)
 		}
 	}
-	warning, err := checkRisks(ctx, dockerCLI, nodes, logins, o.Force)
+	warning, err := checkRisks(ctx, dockerCLI, nodes, logins, o)
 	if err != nil || o.Check {
 		return err
 	}
@@ -76,8 +81,19 @@ func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, o Upgrad
 		if m := VersionLine.FindStringSubmatch(facts["version"]); m != nil {
 			version = m[1]
 		}
-		return version, awaitReady(ctx, api, n, version)
+		if err := awaitReady(ctx, api, n, version); err != nil || o.Trusted == "" || n.ID != nodes[len(nodes)-1].ID {
+			return version, err
+		}
+		return version, storeTrusted(ctx, api, o.Trusted)
 	})
+}
+
+// storeTrusted sets the trusted subnets. That is the last step before the level rises, since only upgraded managers know the label.
+func storeTrusted(ctx context.Context, api client.SwarmAPIClient, subnets string) error {
+	if _, err := changeLabel(ctx, api, label.Trusted, func(string) string { return subnets }); err != nil {
+		return fmt.Errorf("set the trusted subnets: %w", err)
+	}
+	return nil
 }
 
 // stillHeld is the end of messages after which the level of the swarm remains held.

@@ -64,7 +64,8 @@ func (s Specs) checkExisting(ctx context.Context, api client.APIClient, key stri
 	case n.Internal && !existing.Internal:
 		return fmt.Errorf("networks.%s.internal: network %s is not internal, %s", key, n.Name, unchanged)
 	case encrypted(n.Options) && !encrypted(existing.Options):
-		return fmt.Errorf("networks.%s.driver_opts: network %s is not encrypted, %s", key, n.Name, unchanged)
+		return fmt.Errorf("networks.%s.driver_opts: network %s is not encrypted, and a deploy does not change networks; "+
+			"first run: meshctl network encrypt %[2]s", key, n.Name)
 	}
 	for _, option := range restricting {
 		if found.Network.Options[option] != n.Options[option] {

@@ -116,9 +116,6 @@ func (h *Handlers) overlayCreate(w http.ResponseWriter, r *http.Request, c membe
 			return fault.Invalid("%v", err)
 		}
 		spec.ApplyDefaultEncryption(tx.Cluster(), n)
-		if err := spec.CheckEncryption(tx.View, n, h.Ports); err != nil {
-			return err
-		}
 		if err := netpolicy.AdmitNetwork(tx.View, n); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"net/netip"
@@ -127,13 +128,16 @@ func IgnoredOptions(req network.CreateRequest) string {
 // ApplyDefaultEncryption enables encryption for a new network if the swarm encrypts all networks and the network has not
 // disabled it.
 func ApplyDefaultEncryption(c *store.Cluster, n *store.Network) {
-	if c == nil || !c.EncryptsAll() {
-		return
+	if _, chosen := n.Spec.DriverConfiguration.Options[store.OptionEncrypted]; c != nil && c.EncryptsAll() && !chosen {
+		Encrypt(n)
 	}
-	driver := *n.Spec.DriverConfiguration
-	options := map[string]string{store.OptionEncrypted: ""}
-	maps.Copy(options, driver.Options) // options of the request take precedence
-	driver.Options = options
+}
+
+// Encrypt sets the option that encrypts a network. It changes nothing that n shares with its copies.
+func Encrypt(n *store.Network) {
+	driver := *cmp.Or(n.Spec.DriverConfiguration, &swarm.Driver{Name: store.DriverOverlay})
+	driver.Options = wire.OrEmpty(maps.Clone(driver.Options))
+	driver.Options[store.OptionEncrypted] = ""
 	n.Spec.DriverConfiguration = &driver
 }
 

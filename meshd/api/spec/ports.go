@@ -146,7 +146,7 @@ func checkTaskPorts(v *store.View, requested map[hostPort][]publishedPort, selfI
 // NodePorts are the ports for connections between nodes in this node's configuration. The swarm may have others.
 type NodePorts struct {
 	Gossip uint16
-	// WireGuard is the first of the two ports for encrypted networks, or zero if they are not reserved.
+	// WireGuard is the first of the two ports of WireGuard, or zero if they are not reserved.
 	WireGuard uint16
 	// GossipGiven and WireGuardGiven say that the user set the port, so that it has precedence over the swarm's.
 	GossipGiven, WireGuardGiven bool
@@ -166,7 +166,7 @@ func (p NodePorts) In(v *store.View) NodePorts {
 
 // CheckNodePorts returns an error if a service publishes a port that the swarm uses between its nodes. The routing mesh
 // would take the packets for that port. before is the current spec of the service, or nil for a new service. The service
-// may keep ports for encrypted networks that it already publishes.
+// may keep ports of WireGuard that it already publishes.
 func CheckNodePorts(v *store.View, spec, before *swarm.ServiceSpec, ports NodePorts) error {
 	requested := requestedPorts(spec)
 	if len(requested) == 0 {
@@ -174,11 +174,11 @@ func CheckNodePorts(v *store.View, spec, before *swarm.ServiceSpec, ports NodePo
 	}
 	ports = ports.In(v)
 	reserved := reservedPorts(v, uint32(ports.Gossip))
-	if slices.ContainsFunc(v.Networks(), (*store.Network).Encrypted) {
+	if ports.WireGuardGiven { // otherwise the nodes take other ports
 		for _, p := range ports.encryption() {
 			published := func(q publishedPort) bool { return q.hostPort == p }
 			if before == nil || !slices.ContainsFunc(requestedPorts(before), published) {
-				reserved[p] = "encrypted networks"
+				reserved[p] = "WireGuard"
 			}
 		}
 	}
@@ -197,23 +197,6 @@ func (p NodePorts) encryption() []hostPort {
 	return []hostPort{{uint32(p.WireGuard), network.UDP}, {uint32(p.WireGuard) + 1, network.UDP}}
 }
 
-// CheckEncryption returns an error if n is the first encrypted network and a service publishes one of the ports for
-// encrypted networks, or would publish it after an automatic rollback.
-func CheckEncryption(v *store.View, n *store.Network, ports NodePorts) error {
-	if !n.Encrypted() || slices.ContainsFunc(v.Networks(), (*store.Network).Encrypted) {
-		return nil
-	}
-	for _, s := range v.Services() {
-		for _, p := range s.PossiblePorts() {
-			if slices.Contains(ports.In(v).encryption(), publishedPortOf(p).hostPort) {
-				return fault.Invalid("encrypted networks need port '%d/%s', which service '%s' publishes; publish another one, "+
-					"or start meshd with another --wireguard-port on all nodes", p.PublishedPort, p.Protocol, s.Spec.Name)
-			}
-		}
-	}
-	return nil
-}
-
 const forUsers = "the API (meshctl swarm update --api)"
 
 // CheckAPIPort returns an error if the swarm or a service uses a TCP port, or may take it without asking.
@@ -230,7 +213,7 @@ func checkOwnPort(v *store.View, want hostPort, ports NodePorts) error {
 	port := want.port
 	switch purpose := reservedPorts(v, uint32(ports.In(v).Gossip))[want]; {
 	case slices.Contains(ports.In(v).encryption(), want):
-		return fault.Invalid("port %d is reserved for encrypted networks", port)
+		return fault.Invalid("port %d is reserved for WireGuard", port)
 	case purpose != "" && purpose != forUsers:
 		return fault.Invalid("port %d is already in use by the swarm itself, for %s", port, purpose)
 	case port == 80 || port == 443 || port >= limits.FirstDynamicPort && port <= limits.LastDynamicPort:

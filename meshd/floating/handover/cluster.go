@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/egress"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/nft/bridge"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // cluster is what the managers have sent last.
@@ -75,7 +76,7 @@ func (c *cluster) entry(self, id string) (ipvs.EntryNode, error) {
 	out := ipvs.EntryNode{Addr: c.nodes[i].DataAddr.WithZone("")}
 	peers, err := bridge.EdgePeers()
 	for p := range peers {
-		if p.Addr == out.Addr {
+		if p.Addr == out.Addr || p.Addr == wellknown.InsideAddr(id) {
 			out.Mark = p.Mark
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -68,6 +69,18 @@ func DataPathInUse(port uint16) error {
 func WireGuardInUse(first uint16) error {
 	const otherwise = "start meshd on this node with another --wireguard-port"
 	return cmp.Or(udpInUse(first, otherwise), udpInUse(first+1, otherwise))
+}
+
+// FreeWireGuardPort returns the first of two UDP ports that no other program has, and that are not reserved: first, or else ten more,
+// and so on. It returns first if it finds none.
+func FreeWireGuardPort(first uint16, reserved map[uint16]bool) uint16 {
+	const step, attempts = 10, 20
+	for port := int(first); port < min(int(first)+step*attempts, math.MaxUint16); port += step {
+		if p := uint16(port); !reserved[p] && !reserved[p+1] && WireGuardInUse(p) == nil {
+			return p
+		}
+	}
+	return first
 }
 
 func udpInUse(port uint16, otherwise string) error {

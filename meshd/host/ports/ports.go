@@ -52,8 +52,8 @@ type Port struct {
 	For     string
 }
 
-// ForEncryption is the purpose of the ports that only encrypted networks need.
-const ForEncryption = "encrypted networks"
+// ForEncryption is the purpose of the ports of WireGuard.
+const ForEncryption = "encryption"
 
 // String returns the port as firewalls write it, such as 2377/tcp.
 func (p Port) String() string { return fmt.Sprintf("%d/%s", p.Number, p.Network) }

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/problems/catalog"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -97,7 +98,7 @@ func (b brokenLinks) explain(c *Case, subject string, nodes int) Finding {
 	for _, peer := range slices.Sorted(maps.Keys(b.lost[subject])) {
 		names = append(names, name(peer))
 		for _, ends := range [][2]string{{subject, peer}, {peer, subject}} {
-			if f := b.faults[ends]; f.Kind != "" && found.Says == "" {
+			if f := faultOf(c.Node(ends[0]), c.Node(ends[1]), b.faults[ends]); f.Kind != "" && found.Says == "" {
 				found = f.Finding(name(ends[0]), name(ends[1]))
 			}
 		}
@@ -116,6 +117,19 @@ func (b brokenLinks) explain(c *Case, subject string, nodes int) Finding {
 		p.Cause += fmt.Sprintf(". Links to %d more of the nodes fail too", more)
 	}
 	return Finding{For: twoLooks, Problem: p}
+}
+
+// faultOf adds to the fault that a node has found what the managers know about NAT. With a router in between, gossip takes WireGuard, so
+// a link without a fault of its own has no session.
+func faultOf(n, peer *store.Node, f doctor.LinkFault) doctor.LinkFault {
+	switch {
+	case f.Kind != "" && f.Kind != doctor.FaultSilent, n.NAT != protocol.NATOutbound:
+	case peer.NAT == protocol.NATOutbound && n.Source != peer.Source:
+		return doctor.LinkFault{Kind: doctor.FaultRouters}
+	case len(peer.Keys) > 0:
+		return doctor.LinkFault{Kind: doctor.FaultSilent, Outgoing: true, Encrypted: true, Port: peer.Keys[0].Port}
+	}
+	return f
 }
 
 // problemsOf returns the IDs of the problems that cover the broken links of nodes.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Claim contains what a node reports about itself.
@@ -25,6 +26,8 @@ type Claim struct {
 	// From is the address that the node connects from, or zero if it is unknown. Unlike the
 	// other values, the node cannot choose it freely.
 	From netip.Addr
+	// Hidden says that machines at other sites may rightly have the same DataAddr; see protocol.NAT.
+	Hidden bool
 	// Joining is set while the node joins the swarm with a token. It may then replace a node
 	// that is down, because the machine was reinstalled.
 	Joining bool
@@ -36,6 +39,8 @@ type Decision struct {
 	Hostname string
 	// DataAddr is zero if all data addresses of the node belong to others.
 	DataAddr netip.Addr
+	// Inside says that DataAddr is the node's address inside WireGuard, because a node at another site has the claimed one.
+	Inside bool
 	// Confirmed is the node's new store.Node.AddrConfirmed.
 	Confirmed bool
 	Keys      []store.EncryptionKey
@@ -71,13 +76,19 @@ func Decide(nodes []*store.Node, self *store.Node, c Claim) Decision {
 		conflicts = append(conflicts, fmt.Sprintf("node %s had the hostname %s first, so node.hostname constraints do not match this one; "+
 			"rename this machine, or remove that node if it is gone", o.ID, c.Hostname))
 	}
-	if c.DataAddr.IsValid() {
+	if c.Hidden && usedElsewhere(nodes, self, c) {
+		d.DataAddr, d.Inside = wellknown.InsideAddr(self.ID), true
+	} else if c.DataAddr.IsValid() {
 		var holder *store.Node
 		if holder, d.Displaced = addrHolder(nodes, self, c); holder == nil {
 			d.DataAddr, d.Confirmed = c.DataAddr, confirms(nodes, self, c)
 		} else {
 			conflicts = append(conflicts, fmt.Sprintf("the data address %s belongs to node %s, so no traffic is sent to this one", c.DataAddr, holder.ID))
 		}
+	}
+	if o := insideHolder(nodes, self); o != nil && len(c.Keys) > 0 {
+		c.Keys = nil
+		conflicts = append(conflicts, fmt.Sprintf("node %s has the same address inside WireGuard; let this one leave and join again", o.ID))
 	}
 	for _, k := range c.Keys {
 		if o := keyHolder(nodes, self, c, k, d.Displaced); o != nil {
@@ -108,6 +119,22 @@ func nameHolder(nodes []*store.Node, self *store.Node, c Claim) *store.Node {
 	})
 }
 
+// usedElsewhere reports whether a node behind another router has the claimed data address, or has had it. The node keeps its
+// substitute, since connections depend on it.
+func usedElsewhere(nodes []*store.Node, self *store.Node, c Claim) bool {
+	return wellknown.IsInside(self.DataAddr) || self.DataAddr != c.DataAddr && find(nodes, self, func(o *store.Node) bool {
+		return sameAddr(o.DataAddr, c.DataAddr) && (o.Source != c.From || !down(o))
+	}) != nil
+}
+
+// insideHolder returns an earlier node whose ID gives the same address inside WireGuard, or nil.
+func insideHolder(nodes []*store.Node, self *store.Node) *store.Node {
+	own := wellknown.InsideAddr(self.ID)
+	return find(nodes, self, func(o *store.Node) bool {
+		return wellknown.InsideAddr(o.ID) == own && !o.CreatedAt.After(self.CreatedAt)
+	})
+}
+
 // addrHolder returns the node that keeps the claimed data address. If there is none, it returns
 // the nodes that lose the address.
 //
@@ -120,7 +147,7 @@ func addrHolder(nodes []*store.Node, self *store.Node, c Claim) (holder *store.N
 		if o.ID == self.ID || !sameAddr(o.DataAddr, c.DataAddr) || down(o) {
 			continue
 		}
-		if !own || o.AddrConfirmed {
+		if yields := o.NAT.Hidden() && !c.Joining; !yields && (!own || o.AddrConfirmed) {
 			return o, nil
 		}
 		displaced = append(displaced, o)
@@ -167,9 +194,13 @@ func Join(nodes []*store.Node, n *store.Node) {
 }
 
 // Displace returns a copy of a node without its data address, which now belongs to node by. Without
-// the address, no node needs its keys.
+// the address, no node needs its keys. A node behind NAT gets its address inside WireGuard instead.
 func Displace(n *store.Node, by string) *store.Node {
 	next := *n
+	if n.NAT.Hidden() {
+		next.DataAddr = wellknown.InsideAddr(n.ID)
+		return &next
+	}
 	next.DataAddr, next.AddrConfirmed, next.Keys = netip.Addr{}, false, nil
 	next.Explain(reasons.Conflict,
 		fmt.Sprintf("%snode %s now has the data address %s, so no traffic is sent to this one", conflictPrefix, by, n.DataAddr))

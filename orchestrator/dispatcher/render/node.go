@@ -1,6 +1,7 @@
 package render
 
 import (
+	"net/netip"
 	"reflect"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -16,7 +17,12 @@ func Node(n *store.Node) protocol.Node {
 	if n.HostnameTaken() {
 		name = ""
 	}
+	var local netip.Addr
+	if own := n.OwnAddr(); own != n.DataAddr {
+		local = own
+	}
 	return protocol.Node{
+		LocalAddr: local, NAT: n.NAT, Unreached: n.Unreached, Old: n.Capability() < store.Capability,
 		Role: n.Spec.Role,
 		Keys: encryptionKeys(n),
 		ID:   n.ID, Hostname: name, DataAddr: n.DataAddr, Source: n.Source, Direct: n.Direct, Labels: n.Spec.Labels,

@@ -228,7 +228,7 @@ func encryption(c *store.Cluster) *protocol.Encryption {
 	if c == nil {
 		return nil
 	}
-	return &protocol.Encryption{Epoch: c.KeyEpoch}
+	return new(c.Encryption())
 }
 
 // SameSettings reports whether two versions of the cluster have the same keys and certificates. They may be nil.

@@ -83,6 +83,29 @@ func (r Range) checkServices(v *store.View, self *store.Service) error {
 	return nil
 }
 
+// CheckEncrypting returns an error if a range on a network overlaps one on an encrypted network, so that it cannot be encrypted too.
+func CheckEncrypting(v *store.View, n *store.Network) error {
+	var own, others []Range
+	for _, s := range v.Services() {
+		for _, spec := range s.PossibleSpecs() {
+			all, _ := Of(v, spec)
+			for _, r := range all {
+				if r.Network.ID == n.ID {
+					own = append(own, r)
+				} else if r.Network.Encrypted() {
+					others = append(others, r)
+				}
+			}
+		}
+	}
+	for _, r := range own {
+		if i := slices.IndexFunc(others, r.conflicts); i >= 0 {
+			return fmt.Errorf("the range %s overlaps %s on the encrypted network %s", r.Prefix, others[i].Prefix, others[i].Network.Spec.Name)
+		}
+	}
+	return nil
+}
+
 // CheckSubnets returns an error if the subnets of a new network would hide a whole range.
 func CheckSubnets(v *store.View, subnets *swarm.IPAMOptions) error {
 	for _, c := range cmp.Or(subnets, &swarm.IPAMOptions{}).Configs {

@@ -82,6 +82,9 @@ func (req *requirements) reasons(n *node) []string {
 	if !enforcesPolicy(n, req) {
 		out = append(out, "its kernel cannot enforce the network policy of the task or its networks")
 	}
+	if !reachesPeers(n, req) {
+		out = append(out, "has not reached another node through WireGuard since it joined")
+	}
 	for _, p := range req.plugins {
 		if p.MissingOn(n.Node) {
 			out = append(out, p.String()+" is not installed or not enabled")

@@ -32,6 +32,8 @@ type requirements struct {
 	plugins  []placement.Plugin
 	// underPolicy is set if the node must enforce network policy.
 	underPolicy bool
+	// onOverlay is set unless the tasks are on the host's network. All others are on the mesh network.
+	onOverlay bool
 	// barred holds why the volumes of a task keep it from nodes, by their IDs.
 	barred map[string]string
 	// resumes lets a task continue the work of another, whatever the node's availability, labels and free space.
@@ -78,6 +80,7 @@ var filters = []filter{
 	{func(n *node, req *requirements) bool { return req.rules.Permitted(n.Node) }, reasonOn("privileges and devices not allowed on ")},
 	{func(n *node, req *requirements) bool { return placement.OnPlatform(req.rules.Platforms, n.Node) }, reasonOn(OtherPlatform)},
 	{enforcesPolicy, reasonOn("network policy not supported by the kernel on ")},
+	{reachesPeers, reasonOn("no path to other nodes yet on ")},
 	{hasPlugins, explainPlugins},
 	{func(n *node, req *requirements) bool { return req.resumes || placement.FullDisk(n.Node) == "" }, reasonOn(DiskFull)},
 	{func(n *node, req *requirements) bool { return req.barred[n.ID] == "" }, explainBarred},
@@ -103,6 +106,8 @@ func reasonOn(what string) func([]*node, *requirements) string {
 }
 
 func nodes(n int) string { return phrase.Count(n, "node") }
+
+func reachesPeers(n *node, req *requirements) bool { return !req.onOverlay || !n.Unreached }
 
 func hasPlugins(n *node, req *requirements) bool {
 	return !slices.ContainsFunc(req.plugins, func(p placement.Plugin) bool { return p.MissingOn(n.Node) })

@@ -52,6 +52,7 @@ func (l *Loop) requirements(v version) *requirements {
 	}
 	req := requirementsOf(v, &s.Template, l.hostPortsOf(v))
 	req.services, req.underPolicy = l.services, l.underPolicy[v]
+	req.onOverlay = !onHostNetwork(s.Template.Networks)
 	req.plugins = placement.PluginsOf(&s.Template, l.defaultLog)
 	if len(req.ports) > 0 {
 		req.ingressPorts, req.granted = ingressPorts(l.services), store.GrantedToOthers(l.grants, l.services[v.service].stack)

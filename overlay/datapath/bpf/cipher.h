@@ -4,10 +4,31 @@
 #define MESH_CIPHER_H
 
 #include "packet.h"
+#include "transport.h"
 
 static __always_inline int encrypted(__u32 vni)
 {
 	return bpf_map_lookup_elem(&mesh_encrypted, &vni) != NULL;
+}
+
+/* peer_flags returns the flags of a node, or zero if it is no peer. */
+static __always_inline __u32 peer_flags(const struct mesh_addr *node)
+{
+	__u32 *flags = bpf_map_lookup_elem(&mesh_peers, node);
+
+	return flags ? *flags : 0;
+}
+
+/* sends_plain reports whether a network's packets to a node need no WireGuard. */
+static __always_inline int sends_plain(__u32 vni, const struct mesh_addr *node)
+{
+	return (peer_flags(node) & (PEER_KNOWN | PEER_ENCRYPT)) == PEER_KNOWN && !encrypted(vni);
+}
+
+/* accepts_plain reports whether a network's packets from a node need no WireGuard. */
+static __always_inline int accepts_plain(__u32 vni, const struct mesh_addr *node)
+{
+	return !(peer_flags(node) & PEER_SEALED) && !encrypted(vni);
 }
 
 static __always_inline int no_addr(const struct mesh_addr *a)
@@ -22,18 +43,20 @@ static __always_inline int encrypt(struct __sk_buff *skb, const struct mesh_addr
 
 	if (!c)
 		return drop(DROP_NOT_ENCRYPTED);
+	clamp_narrow(skb);
 	return bpf_redirect(c->ifindex, 0); /* which takes the Ethernet header off */
 }
 
 /* Mark of packets from WireGuard while they pass through the node's stack. Other machines cannot set it. */
 #define INSIDE_MARK 0x6d777367
+#define INSIDE_MASK 0x00ffffff /* the rules for the host's firewall change the other bits */
 
 /* from_inside reports whether a tunnelled packet arrived through WireGuard, and replaces its source by the node's address. */
 static __always_inline int from_inside(struct __sk_buff *skb, struct mesh_addr *from)
 {
-	struct mesh_addr *node = bpf_map_lookup_elem(&mesh_inside, from);
+	struct mesh_addr *node = (skb->mark ^ INSIDE_MARK) & INSIDE_MASK ? NULL : bpf_map_lookup_elem(&mesh_inside, from);
 
-	if (!node || skb->mark != INSIDE_MARK)
+	if (!node)
 		return 0;
 	skb->mark = 0;
 	*from = *node;
@@ -41,17 +64,27 @@ static __always_inline int from_inside(struct __sk_buff *skb, struct mesh_addr *
 }
 
 /*
- * in_order reports whether a tunnelled packet may belong to the network. Packets of an encrypted mesh network must arrive
- * through WireGuard. Those of other encrypted networks never use the tunnel, where their source could not be verified.
+ * in_order reports whether a tunnelled packet may belong to the network. Packets of a sealed peer or an encrypted mesh network must
+ * arrive through WireGuard. Those of other encrypted networks never use the tunnel, where their source could not be verified.
  */
-static __always_inline int in_order(struct __sk_buff *skb, __u32 vni, struct mesh_addr *from)
+static __always_inline int in_order(__u32 vni, int inside, __u32 peer)
 {
 	__u32 *how = bpf_map_lookup_elem(&mesh_encrypted, &vni);
 
-	return !how || (*how != ENCRYPTED_BARE && from_inside(skb, from));
+	return inside ? !how || *how != ENCRYPTED_BARE : !how && !(peer & PEER_SEALED);
 }
 
-/* for_tunnel reports whether a packet from WireGuard is a packet of the tunnel, which the node's own stack must unpack. */
+/* for_node reports whether a packet from WireGuard is for the node's own stack: one of the tunnel, or of gossip. */
+static __always_inline int for_node(struct __sk_buff *skb)
+{
+	__be32 addrs[2];
+
+	if (skb->protocol != bpf_htons(ETH_P_IP) || bpf_skb_load_bytes(skb, offsetof(struct iphdr, saddr), addrs, sizeof(addrs)))
+		return 0;
+	return (bpf_ntohl(addrs[0] & addrs[1]) >> 28) == 0xf; /* wellknown.InsidePrefix */
+}
+
+/* for_tunnel is like for_node for release 0.7, which has the tunnel in IPv6. Release 0.9 deletes it. */
 static __always_inline int for_tunnel(struct __sk_buff *skb)
 {
 	struct {

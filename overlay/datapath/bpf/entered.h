@@ -18,7 +18,7 @@ static __always_inline int send_entered(struct __sk_buff *skb, __u32 vni, const 
 	if (!switched(SWITCH_DIRECT))
 		return -1;
 	answer = bpf_map_lookup_elem(&mesh_answers, peer);
-	return answer && *answer & ANSWER_NOTED && !encrypted(vni) ? send_direct(skb, peer) : -1;
+	return answer && *answer & ANSWER_NOTED && sends_plain(vni, peer) ? send_direct(skb, peer) : -1;
 }
 
 /* enter_directly sends a client's packet to the task's node. It returns a negative number if the packet must be tunnelled, or is for a container of this node. */
@@ -64,12 +64,14 @@ static __always_inline int entered(struct __sk_buff *skb, __u32 vni, const struc
 
 	if (!to || (!to->ifindex && !(to->flags & ENDPOINT_HOST)))
 		return drop(DROP_NO_ENDPOINT);
-	if ((to->ifindex && !on_mesh(to->ifindex)) || encrypted(vni))
+	if (to->ifindex && !on_mesh(to->ifindex))
 		return drop(DROP_FORGED_ADDRESS);
 	peer = sender_of(skb, p->source_mac);
 	if (!peer)
 		return drop(DROP_UNKNOWN_PEER);
 	node = *peer;
+	if (!accepts_plain(vni, &node))
+		return drop(DROP_NOT_ENCRYPTED);
 	return to_balancer(skb, vni, &node, p->source_mac);
 }
 
@@ -88,7 +90,7 @@ static __always_inline int returned(struct __sk_buff *skb, const struct packet *
 	if (!vni)
 		return -1;
 	from = endpoint(*vni, &p->src);
-	if (!from || !(from->flags & ENDPOINT_TUNNEL) || !same_addr(&from->node, &node) || encrypted(*vni))
+	if (!from || !(from->flags & ENDPOINT_TUNNEL) || !same_addr(&from->node, &node) || !accepts_plain(*vni, &node))
 		return -1;
 	return to_balancer(skb, *vni, &node, p->source_mac);
 }

@@ -141,9 +141,11 @@ static __always_inline int from_link(struct __sk_buff *skb)
 		return probed;
 	if (!from || from->flags & (ENDPOINT_TUNNEL | ENDPOINT_HOST))
 		return skb->priority == RESPONSE_PRIORITY ? -1 : entered(skb, *vni, &p);
-	if (from->ifindex || from->flags)
+	if (from->ifindex || from->flags & ~ENDPOINT_ENCRYPTED)
 		return drop(DROP_FORGED_ADDRESS);
 	node = from->node;
+	if (from->flags && !accepts_plain(*vni, &node))
+		return drop(DROP_NOT_ENCRYPTED);
 	if (!is_sender(skb, &node, p.source_mac))
 		return drop(DROP_UNKNOWN_PEER);
 	untag(skb);

@@ -69,13 +69,17 @@ static __always_inline int from_node(struct __sk_buff *skb, __u32 vni, struct me
 {
 	struct decision *d = skb->vlan_present ? NULL : known(skb);
 	struct packet p;
+	__u32 peer;
+	int inside;
 
 	if (d && d->vni == vni && same_addr(&d->node, from))
 		return send_kept(skb, d);
 	skb = again(skb);
-	if (!in_order(skb, vni, from))
+	inside = from_inside(skb, from);
+	peer = peer_flags(from);
+	if (!in_order(vni, inside, peer))
 		return drop(DROP_NOT_ENCRYPTED);
-	if (!bpf_map_lookup_elem(&mesh_peers, from))
+	if (!peer)
 		return drop(DROP_UNKNOWN_PEER);
 	if (skb->vlan_present) /* a tag would go on to the node's own link, with answers to clients */
 		return drop(DROP_NOT_IP);
@@ -123,17 +127,17 @@ int from_cipher(struct __sk_buff *skb)
 	struct packet p;
 	__u32 vni;
 
-	if (for_tunnel(skb)) {
+	if (for_node(skb) || for_tunnel(skb)) {
 		skb->mark = INSIDE_MARK;
 		return TC_ACT_OK;
 	}
 	if (put_header(skb) || parse(skb, &p))
 		return drop(DROP_NOT_IP);
 	vni = network_of(&p.dst) ?: network_of(&p.src);
-	if (!encrypted(vni))
+	if (!vni)
 		return of_relay(skb, &p) ? TC_ACT_SHOT : drop(DROP_FOREIGN_NETWORK);
 	from = endpoint(vni, &p.src) ?: router(vni, &p.src, &p.dst);
-	if (!from || from->ifindex || !(from->flags & ENDPOINT_ENCRYPTED))
+	if (!from || from->ifindex || from->flags & ENDPOINT_HOST)
 		return drop(DROP_FORGED_ADDRESS);
 	node = from->node;
 	mark(skb, vni, &node);

@@ -11,6 +11,7 @@
 #ifndef MESH_KNOWN_H
 #define MESH_KNOWN_H
 
+#include "cipher.h"
 #include "scrub.h"
 
 /* How long decisions and MACs of peers are kept. That is 4 to 40 ms, depending on the kernel's configuration. */
@@ -183,6 +184,9 @@ static __always_inline void keep(struct __sk_buff *skb, struct decision *d)
 	__u32 place;
 
 	if (MESH_CB_VERDICT(skb->cb[0]) != MESH_PLAIN || tuple_of(skb, &d->of) || is_counted(&d->of))
+		return;
+	/* A forged packet in the plain tunnel would match the decision about one in the tunnel inside WireGuard. */
+	if (d->here && peer_flags(&d->node) & PEER_SEALED)
 		return;
 	place = place_of(&d->of);
 	counts = bpf_map_lookup_elem(&mesh_begun, &place);

@@ -148,7 +148,11 @@ struct {
 	__uint(pinning, LIBBPF_PIN_BY_NAME);
 } mesh_inside SEC(".maps");
 
-/* The nodes that may send tunnelled packets. */
+/* The nodes that may send tunnelled packets, with these flags. */
+#define PEER_KNOWN 1
+#define PEER_ENCRYPT 2 /* all packets to it take WireGuard */
+#define PEER_SEALED 4  /* none of its packets is accepted without WireGuard */
+
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 16384);

@@ -34,10 +34,11 @@ static __always_inline int tunnel(struct __sk_buff *skb, __u32 vni, const struct
 	struct config *c = config();
 	struct bpf_tunnel_key key = {};
 	__u64 flags = BPF_F_ZERO_CSUM_TX, omitted = 0;
+	int inside = vni && !sends_plain(vni, node); /* VNI 0 is for probes of the plain tunnel */
 
 	if (!c || !c->vxlan_ifindex)
 		return drop(DROP_NO_TUNNEL);
-	if (encrypted(vni)) {
+	if (inside) {
 		struct cipher *to = bpf_map_lookup_elem(&mesh_ciphers, node);
 
 		if (!to || no_addr(&to->inside))
@@ -49,12 +50,12 @@ static __always_inline int tunnel(struct __sk_buff *skb, __u32 vni, const struct
 	key.tunnel_id = vni;
 	key.tunnel_ttl = 64;
 	if (is_v4(node)) {
-		int sent = send_short(skb, vni, node->w[3]);
+		int sent = inside ? -1 : send_short(skb, vni, node->w[3]);
 
 		if (sent >= 0)
 			return sent;
 		key.remote_ipv4 = bpf_ntohl(node->w[3]);
-		if (switched(SWITCH_CHECKSUM))
+		if (inside || switched(SWITCH_CHECKSUM))
 			omitted = BPF_F_ZERO_CSUM_TX;
 	} else {
 		__builtin_memcpy(key.remote_ipv6, node->w, 16);

@@ -109,8 +109,8 @@ static __always_inline void clamp_mss(struct __sk_buff *skb, int v6)
 }
 
 /*
- * clamp_narrow does so for tunnels over IPv6 that are narrower than the interfaces
- * of containers, which have at least 1280 bytes. These tunnels do not fragment.
+ * clamp_narrow does so for paths that are narrower than the interfaces of containers, which have
+ * at least 1280 bytes with IPv6. Tunnels over IPv6 do not fragment, and WireGuard does it slowly.
  */
 static __noinline int clamp_narrow(struct __sk_buff *skb)
 {

@@ -217,6 +217,7 @@ func (e Edge) rules() []edgeRule {
 	}
 	add(edgeArrive, "exit", "", tunnel, rule.EgressMarked(), rule.Accept())
 	add(edgeArrive, "foreign-network", "", container, rule.Drop())
+	add(edgeArrive, "inside", "", rule.From(rule.WireGuardDevices), rule.Inside(wellknown.InsidePrefix(), rule.Destination), rule.Accept())
 	add(edgeArrive, "relay", "", rule.From(rule.OwnDevice), rule.Protocol(wellknown.RelayProtocol), rule.Discard())
 	add(edgeArrive, "no-endpoint", "", rule.From(rule.OwnDevice), rule.Drop()) // from the tunnel, or out of WireGuard
 

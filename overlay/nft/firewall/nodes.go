@@ -119,6 +119,8 @@ func (p NodePorts) rules(reversePath []expr.Any) (map[string][][]expr.Any, error
 		add(markIn, rule.IsFamily(v6), rule.IsIn(rule.Source.Load(v6), nodesSet(v6).Name), rule.GoTo(portsIn))
 		add(markOut, rule.IsFamily(v6), rule.IsIn(rule.Destination.Load(v6), nodesSet(v6).Name), rule.GoTo(portsOut))
 	}
+	// nft.InsideTable limits the ports. During a key rotation, these packets may arrive on another device than that of their route.
+	add(markIn, rule.From(rule.WireGuardDevices), rule.Inside(wellknown.InsidePrefix(), rule.Destination), pass)
 	add(markIn, rule.From(rule.WireGuardDevices), rule.GoTo(portsIn))
 	add(markOut, rule.To(rule.WireGuardDevices), rule.GoTo(portsOut))
 	return out, nil

@@ -62,7 +62,7 @@ func TestTroubles(t *testing.T) {
 		t.Run(fmt.Sprint("lab", first), func(t *testing.T) {
 			t.Parallel()
 			s := &shop{drill: &drill{t: t}, calls: map[string][]call{}}
-			s.start(lab.Options{Name: fmt.Sprint("troubles", first), Managers: 1}, "sample.tar", "apps/databases.tar")
+			s.start(lab.Options{Name: fmt.Sprint("troubles", first), Managers: 1, Trusted: true}, "sample.tar", "apps/databases.tar")
 			s.install()
 			for i := first; i < len(planned); i += troubleLabs {
 				s.rng = rand.New(rand.NewPCG(seed, uint64(i)))

@@ -65,7 +65,7 @@ func newScene(t *testing.T) *scene {
 		repairs.Check(t, labName)
 		down()
 	})
-	o := lab.Options{Name: labName, Nodes: 3, Managers: 1, Meshd: filepath.Join(bin, "meshd"), Progress: os.Stderr}
+	o := lab.Options{Name: labName, Nodes: 3, Managers: 1, Trusted: true, Meshd: filepath.Join(bin, "meshd"), Progress: os.Stderr}
 	if s.lab, err = lab.Up(t.Context(), o); err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ type egressLab struct {
 func newEgressLab(t *testing.T, setup string) *egressLab {
 	words := strings.Fields(setup)
 	l := &egressLab{policyLab: &policyLab{lab: newMixedLab(t, [2][]string{{"DATAPLANE_TEST_DRIVER=" + words[0]}, {"DATAPLANE_TEST_DRIVER=" + words[1]}})}}
-	l.dual, l.encrypted, l.resolver, l.home, l.gateway = true, slices.Contains(words, "encrypted"), policyResolver, l.nodes[0], l.nodes[1]
+	l.dual, l.pairs, l.resolver, l.home, l.gateway = true, slices.Contains(words, "encrypted"), policyResolver, l.nodes[0], l.nodes[1]
 	for _, n := range l.nodes {
 		l.serveAt(n.ns, n.addrs(), taskPort)
 		l.reversePath(n.ns, "1")
@@ -129,9 +129,9 @@ func (l *egressLab) leaksNothing(when string) {
 
 func TestEgress(t *testing.T) {
 	t.Parallel()
-	setups := []string{"ebpf bridge", "bridge ebpf"}
+	setups := []string{"ebpf bridge", "bridge ebpf encrypted", "ebpf ebpf encrypted"}
 	if *allEgress {
-		setups = append(setups, "ebpf ebpf", "ebpf ebpf encrypted", "bridge bridge")
+		setups = append(setups, "ebpf ebpf", "bridge ebpf", "ebpf bridge encrypted", "bridge bridge")
 	}
 	for _, setup := range setups {
 		t.Run(setup, func(t *testing.T) {
@@ -189,7 +189,7 @@ func (l *egressLab) carriesAll() {
 		l.check(err)
 	}
 	var wire *overlaytest.Wire
-	if l.encrypted {
+	if l.pairs {
 		wire = l.tap(l.home, [2]string{clientAddr, l.c.mesh.String()}, [2]string{clientSix, l.c.six.String()})
 	}
 	for _, to := range outside { // only the gateway's ICMP errors tell the task of this MTU

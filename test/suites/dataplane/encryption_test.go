@@ -8,21 +8,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/overlay/overlaytest"
 )
 
 const wireGuardPort = 51820
 
-// With an encrypted mesh network, data of connections to published ports is encrypted between the nodes.
+// With encrypted pairs or an encrypted mesh network, data of connections to published ports is encrypted between the nodes.
 func TestEncryptedIngressShowsNothing(t *testing.T) {
 	t.Parallel()
-	for name, env := range map[string][]string{"tcx": nil, "clsact": {"DATAPLANE_TEST_NOTCX=1"}} {
+	for name, env := range map[string][]string{"pairs": nil, "network, clsact": {"DATAPLANE_TEST_NOTCX=1"}} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t, env...)
 			defer l.blame()
-			l.dual, l.encrypted = true, true
-			l.change = func(_ *node, s *ipvs.State) { s.TunnelLimit = 1500 - 60 - 70 } // minus the headers of WireGuard and of the tunnel
+			l.dual, l.limited, l.pairs, l.encrypted = true, true, name == "pairs", name != "pairs"
 			entry, far := l.nodes[0], l.task(l.nodes[1])
 			l.live(far) // so that its interface gets the right MTU
 			l.settle()
@@ -39,10 +37,12 @@ func TestEncryptedIngressShowsNothing(t *testing.T) {
 				t.Error(err)
 			}
 			// Check that the capture detects unencrypted data.
-			l.encrypted = false
+			l.encrypted, l.pairs = false, false
 			l.settle()
-			l.says("tcp4", entry.addr, clientAddr, 1)
-			l.await("the capture detects unencrypted data", func() bool { return wire.Clear() > 0 })
+			l.await("the capture detects unencrypted data", func() bool {
+				l.says("tcp4", entry.addr, clientAddr, 1)
+				return wire.Clear() > 0
+			})
 		})
 	}
 }

@@ -51,7 +51,7 @@ func newMovingLab(t *testing.T, setup string) *movingLab {
 	l := &movingLab{lab: newMixedLab(t, [2][]string{env(0), env(1)}, common...), addr: netip.MustParseAddr("192.0.2.10")}
 	l.faults.Add(1) // the address moves
 	l.addNode(env(2))
-	l.cloud, l.encrypted = slices.Contains(words, "cloud"), slices.Contains(words, "encrypted")
+	l.cloud, l.pairs = slices.Contains(words, "cloud"), slices.Contains(words, "encrypted")
 	if common != nil {
 		l.transport = overlay.TransportDirect
 	}

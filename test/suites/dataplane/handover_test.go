@@ -20,9 +20,10 @@ import (
 var handoverAll = flag.Bool("handover.all", long.Run(), "move addresses in all setups, and with faults")
 
 func TestConnectionsSurviveMoves(t *testing.T) {
-	setups := []string{"ebpf bridge ebpf", "bridge ebpf bridge IPv6 cloud"}
+	setups := []string{"ebpf bridge ebpf encrypted", "bridge ebpf bridge IPv6 cloud"}
 	if *handoverAll {
-		setups = append(setups, "ebpf ebpf ebpf IPv6 direct", "ebpf ebpf ebpf encrypted", "ebpf ebpf bridge cloud", "bridge bridge bridge", "bridge bridge ebpf IPv6")
+		setups = append(setups, "ebpf bridge ebpf", "ebpf ebpf ebpf IPv6 direct", "ebpf ebpf ebpf encrypted", "ebpf ebpf bridge cloud",
+			"bridge bridge bridge", "bridge bridge ebpf IPv6")
 	}
 	for _, setup := range setups {
 		t.Run(setup, func(t *testing.T) {

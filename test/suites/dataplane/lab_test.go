@@ -61,6 +61,8 @@ type lab struct {
 	dual, encrypted bool
 	// dualUser and encryptedUser do the same for the user network.
 	dualUser, encryptedUser bool
+	// pairs encrypts everything between the nodes, as in a swarm without trusted subnets.
+	pairs bool
 	// internal makes the user network internal.
 	internal bool
 	// multicast gives the user network that option.
@@ -231,7 +233,7 @@ func (l *lab) settle() {
 		l.ask(n, request{Overlay: &o})
 		l.ask(n, request{IPVS: &b, Limited: l.limited})
 	}
-	if (l.encrypted || l.encryptedUser) && l.nodes[0].keys == nil {
+	if (l.encrypted || l.encryptedUser || l.pairs) && l.nodes[0].keys == nil {
 		for _, n := range l.nodes { // they have created their keys
 			n.keys = l.ask(n, request{Keys: true}).Keys
 		}
@@ -249,7 +251,7 @@ func (l *lab) overlayOf(n *node) overlay.State {
 	if l.encrypted {
 		mesh.Transport = overlay.TransportWireGuard
 	}
-	s := overlay.State{ID: n.ns, Local: n.addr, ResolverPort: l.resolver, Networks: []overlay.Network{mesh,
+	s := overlay.State{ID: n.addr.String(), Local: n.addr, ResolverPort: l.resolver, Networks: []overlay.Network{mesh,
 		{ID: "user", Name: "user", VNI: userVNI, Internal: l.internal, Multicast: l.multicast, Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.1.0/24")},
 			Gateways: []netip.Addr{netip.MustParseAddr("10.0.1.1")}},
 	}}
@@ -260,9 +262,16 @@ func (l *lab) overlayOf(n *node) overlay.State {
 	if l.encryptedUser {
 		user.Transport = overlay.TransportWireGuard
 	}
+	protection := overlay.ProtectionTrusted
+	if l.pairs {
+		protection = overlay.ProtectionEncrypted
+	}
 	for _, peer := range l.nodes {
 		if peer != n {
-			s.Peers = append(s.Peers, overlay.Peer{ID: peer.ns, Addr: peer.addr, Transport: cmp.Or(l.transport, overlay.TransportVXLAN), Keys: peer.keys})
+			s.Peers = append(s.Peers, overlay.Peer{
+				ID: peer.addr.String(), Addr: peer.addr, Keys: peer.keys,
+				Transport: cmp.Or(l.transport, overlay.TransportVXLAN), Protection: protection,
+			})
 		}
 	}
 	for _, c := range l.tasks {

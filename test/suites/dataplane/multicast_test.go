@@ -49,13 +49,18 @@ func TestMulticast(t *testing.T) {
 	l.allReachAll()
 	l.obeysPolicy()
 
-	t.Log("encrypted")
-	l.encryptedUser = true
-	l.settle()
-	eventually.True(t, "a handshake", func() bool { return ping(l.tasks[0].ns, l.tasks[1].user.String()) == nil })
-	wire := l.tap(l.nodes[0])
-	l.allReachAll()
-	l.check(wire.OnlySealed())
+	for _, l.pairs = range []bool{false, true} {
+		t.Log("encrypted, by pairs:", l.pairs)
+		l.encryptedUser = !l.pairs
+		l.settle()
+		eventually.True(t, "the nodes use WireGuard", func() bool {
+			before := l.inTunnels()
+			return ping(l.tasks[0].ns, l.tasks[1].user.String()) == nil && l.inTunnels() == before
+		})
+		wire := l.tap(l.nodes[0])
+		l.allReachAll()
+		l.check(wire.OnlySealed())
+	}
 	l.survivesRestarts()
 
 	t.Log("a flood")

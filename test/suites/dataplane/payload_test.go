@@ -22,11 +22,13 @@ import (
 type path string
 
 const (
-	direct     path = "direct"
-	tunnel     path = "tunnel"
-	wireGuard  path = "WireGuard"
-	byIPVS     path = "IPVS"
-	withBridge path = "bridge" // the second node has no eBPF
+	direct       path = "direct"
+	tunnel       path = "tunnel"
+	wireGuard    path = "WireGuard" // encrypted pairs
+	forced       path = "encrypted networks"
+	byIPVS       path = "IPVS"
+	withBridge   path = "bridge" // the second node has no eBPF
+	sealedBridge path = "bridge with WireGuard"
 )
 
 func paths() []path { return []path{direct, tunnel, wireGuard, byIPVS, withBridge} }
@@ -38,7 +40,7 @@ func (p path) env() (env [2][]string) {
 		return [2][]string{{"DATAPLANE_TEST_DIRECT=1"}, {"DATAPLANE_TEST_DIRECT=1"}}
 	case byIPVS:
 		return [2][]string{{"DATAPLANE_TEST_IPVS=1"}, {"DATAPLANE_TEST_IPVS=1"}}
-	case withBridge:
+	case withBridge, sealedBridge:
 		env[1] = []string{"DATAPLANE_TEST_DRIVER=bridge"}
 	}
 	return env
@@ -52,7 +54,7 @@ func (n *node) hasEBPF() bool {
 // Random data of many sizes arrives intact on each path. TestMachines does the same with real drivers, and with IPVS.
 func TestPayloads(t *testing.T) {
 	t.Parallel()
-	for _, p := range []path{direct, tunnel, wireGuard, withBridge} {
+	for _, p := range []path{direct, tunnel, wireGuard, forced, withBridge, sealedBridge} {
 		t.Run(string(p), func(t *testing.T) {
 			l := newMixedLab(t, p.env())
 			defer l.blame()
@@ -79,8 +81,7 @@ const closedPort = taskPort + 9
 func (l *lab) payloads(p path) {
 	l.t.Helper()
 	l.dual, l.dualUser, l.limited = true, true, true
-	l.encryptedUser = p == wireGuard
-	l.encrypted = l.encryptedUser && l.nodes[1].hasEBPF() // the mesh network needs it for that
+	l.pairs, l.encrypted, l.encryptedUser = p == wireGuard || p == sealedBridge, p == forced, p == forced
 	if p == direct {
 		l.transport = overlay.TransportDirect
 	}
@@ -144,7 +145,7 @@ func (l *lab) awaitPath(p path, tasks []*task) {
 		l.await("the tasks reach each other on the path "+string(p), func() bool {
 			before := l.inTunnels()
 			_, err := call(c.ns, "tcp", netip.AddrPortFrom(tasks[1-i].user, taskPort).String(), 1)
-			return err == nil && (l.inTunnels() == before) == (p == direct || p == wireGuard)
+			return err == nil && (l.inTunnels() == before) == (p == direct || p == forced || l.pairs)
 		})
 		if p == byIPVS {
 			l.ledInside(c)

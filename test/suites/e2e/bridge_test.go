@@ -37,7 +37,12 @@ func TestNodesWithoutEBPF(t *testing.T) {
 
 	client := c.addressesOf(lab.Client)[0]
 	for _, node := range nodes {
-		c.travels(node, 0, 2)
+		c.eventually(node+" encrypts", func() error {
+			if peers := c.metric(node, `meshd_peers{transport="wireguard"}`); peers != 2 {
+				return fmt.Errorf("for %v peers", peers)
+			}
+			return nil
+		})
 		from := c.taskOf("caller", node)
 		c.gives(from, 3, "tasks.web")
 		c.reachesAll(from, "http://web:8080/", 3)

@@ -88,9 +88,8 @@ func TestCloud(t *testing.T) {
 	for _, tk := range c.tasks("node1", "web") { // only the machine itself refuses a connection
 		says(c.in(tk, "sample", "get", "http://10.0.101.5:1/"), "connection refused")
 	}
-	says(c.meshctl("node1", "doctor"), "network old (10.0.64.0/18) is in 10.0.0.0/16", "by the device vpn2")
+	says(c.meshctl("node1", "doctor"), "network old (10.0.64.0/18) is in 10.0.0.0/16")
 
-	works(c.on("node2", "ip", "link", "delete", "vpn2"))
 	c.create("secret", "--mode", "global", "--network", "hidden", image)
 	c.running("node1", "secret", 2)
 	reachEachOther("secret")

@@ -19,7 +19,7 @@ func TestDirectRouting(t *testing.T) {
 	c := prepare(t, labname.Of("e2edirect"))
 	flags := c.wrap(lab.Meshd)
 	flags("node3", "--direct-routing=off")
-	c.up("--nodes", "3", "--managers", "1")
+	c.up("--nodes", "3", "--managers", "1", "--trusted")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "net")
 	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "web", "--mode", "global", "--network", "net", "--publish", "8080:8080", image)

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -16,8 +17,9 @@ import (
 
 // Separate labs. In the first one, nodes have both IP versions, and their addresses in the cluster are IPv4. In the second one, they have only IPv6.
 var (
-	dualLab = labname.Of("e2edual")
-	sixLab  = labname.Of("e2esix")
+	dualLab       = labname.Of("e2edual")
+	sixLab        = labname.Of("e2esix")
+	trustedSixLab = labname.Of("e2esixtrust")
 )
 
 func TestIPv6(t *testing.T) {
@@ -28,6 +30,7 @@ func TestIPv6(t *testing.T) {
 	}{
 		{"dual stack", dualLab, nil},
 		{"IPv6 only", sixLab, []string{"--ipv6-underlay"}},
+		{"IPv6 only, trusted", trustedSixLab, []string{"--ipv6-underlay", "--trusted"}},
 	} {
 		t.Run(l.name, func(t *testing.T) {
 			c := up(t, l.lab, append([]string{"--nodes", "2", "--managers", "1"}, l.args...)...)
@@ -59,7 +62,7 @@ func TestIPv6(t *testing.T) {
 func (c *cluster) startBothVersions() {
 	c.t.Helper()
 	for _, machine := range []string{lab.Client, "node1", "node2"} {
-		if got := c.addressesOf(machine); len(got) != map[string]int{dualLab: 2, sixLab: 1}[c.name] {
+		if got := c.addressesOf(machine); len(got) != map[string]int{dualLab: 2, sixLab: 1, trustedSixLab: 1}[c.name] {
 			c.t.Fatalf("%s has %v", machine, got)
 		}
 	}
@@ -215,9 +218,9 @@ func testCallsOfNodes(t *testing.T, c *cluster) {
 		"--label", "mesh.http.host=far.example", "--label", "mesh.http.tls=off", image)
 	defer c.mustDocker("node1", "service", "rm", "far")
 	c.running("node1", "far", 1)
-	c.eventually("node1 routes directly", func() error {
-		if r := c.run(t, "metrics", "curl", "-s", "--unix-socket", c.socket("node1"), "http://meshd/metrics"); !strings.Contains(r.out, `meshd_peers{transport="direct"} 1`) {
-			return fmt.Errorf("no direct peer: exit %d", r.code)
+	c.eventually("node1 encrypts or routes directly", func() error {
+		if c.metric("node1", `meshd_peers{transport="direct"}`)+c.metric("node1", `meshd_peers{transport="wireguard"}`) != 1 {
+			return errors.New("it uses the tunnel")
 		}
 		return nil
 	})

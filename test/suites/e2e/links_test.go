@@ -63,7 +63,7 @@ func (c *cluster) awaitPeer(encrypted bool, state report.LinkState, mtu int) {
 // TestLinks breaks the network between nodes that stay ready.
 func TestLinks(t *testing.T) {
 	requireMachine(t)
-	c := up(t, labname.Of("links"), "--nodes", "3", "--managers", "1")
+	c := up(t, labname.Of("links"), "--nodes", "3", "--managers", "1", "--trusted")
 	c.awaitPeer(false, report.LinkOK, 1500)
 	c.inHub("udp dport 4789 drop")
 	c.awaitProblem("link_broken", "no tunnel packet arrives", "open UDP port 4789")
@@ -135,7 +135,7 @@ func TestBusyNodesHaveNoBrokenLinks(t *testing.T) {
 		t.Skip("make test-long runs this test in its step links, and so does -links.busy")
 	}
 	need.Lab(t)
-	c := up(t, labname.Of("busy"), "--nodes", "5", "--managers", "1")
+	c := up(t, labname.Of("busy"), "--nodes", "5", "--managers", "1", "--trusted")
 	c.inHub("udp dport 4789 numgen random mod 100 < 1 drop")
 	for range 4 * runtime.NumCPU() {
 		spin := exec.CommandContext(t.Context(), "sh", "-c", "while :; do :; done")

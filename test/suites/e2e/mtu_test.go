@@ -33,12 +33,13 @@ func testLargeTransfers(t *testing.T, c *cluster) {
 func (c *cluster) carries(u underlay) {
 	c.t.Helper()
 	c.makeUnderlay(u)
+	overhead := map[string]int{dualLab: 60 + 50, sixLab: 80 + 50, trustedSixLab: 70}[c.name] // of WireGuard, and of the tunnel
 	for i, node := range []string{"node1", "node2"} {
 		if u.mtu[i] == min(u.mtu[0], u.mtu[1]) { // the other node learns the MTU from packets that were too long
-			c.hasMTU(c.taskOf("web", node), max(u.mtu[i]-map[string]int{dualLab: 50, sixLab: 70}[c.name], 1280))
+			c.hasMTU(c.taskOf("web", node), max(u.mtu[i]-overhead, 1280))
 		}
 	}
-	if r := c.meshctl("node2", "net", "check"); strings.Contains(r.out, "tunnel over IPv6") != (c.name == sixLab && u.mtu[1] < 1350) {
+	if r := c.meshctl("node2", "net", "check"); strings.Contains(r.out, "tunnel over IPv6") != (c.name == trustedSixLab && u.mtu[1] < 1350) {
 		c.t.Errorf("net check: %v", r)
 	}
 	var published []string

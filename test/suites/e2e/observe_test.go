@@ -23,7 +23,7 @@ func TestNetworkCanBeSeen(t *testing.T) {
 	flags := c.wrap(lab.Meshd)
 	flags("node1", "--metrics-addr=cluster:9323")
 	flags("node2", "--metrics-addr=cluster:9323")
-	c.up("--nodes", "2", "--managers", "1")
+	c.up("--nodes", "2", "--managers", "1", "--trusted")
 	c.must("meshctl", "lab", "load", "--name", observeLab, "../../../build/sample.tar")
 	for _, network := range []string{"front", "back"} {
 		c.mustDocker("node1", "network", "create", "--driver", "overlay", network)

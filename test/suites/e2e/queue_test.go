@@ -13,7 +13,7 @@ import (
 // longest lists the tests that start first, so that none of them runs alone at the end.
 var longest = []string{
 	"TestPartition", "TestServices", "TestUpgradeLastRelease", "TestData", "TestPostgresKeepsItsRows", "TestFence", "TestVoting",
-	"TestNetworkCanBeSeen", "TestCluster", "TestVolumes", "TestPolicy",
+	"TestSites", "TestManagersBehindNAT", "TestTrustedSubnets", "TestNetworkCanBeSeen", "TestCluster", "TestVolumes", "TestPolicy",
 }
 
 // labs limits the number of tests that run at the same time. go test would start them in any order.

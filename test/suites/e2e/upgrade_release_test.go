@@ -33,7 +33,7 @@ type releaseDrill struct {
 var drillEnds = []string{"node2", "node4"}
 
 // TestUpgradeLastRelease upgrades a cluster of the release in test/last-release node by node under load, goes back while the level is held,
-// and upgrades again. On the way, a leader of each version serves nodes of the other.
+// and upgrades again. On the way, a leader of each version serves nodes of the other, and at the end the nodes switch to encryption.
 func TestUpgradeLastRelease(t *testing.T) {
 	requireMachine(t)
 	d := upLastRelease(t)
@@ -60,12 +60,22 @@ func TestUpgradeLastRelease(t *testing.T) {
 	d.mustDocker("node1", "config", "create", "written-after-going-back", d.root)
 	d.checkFeatures("kept")
 
+	tap := d.wiretap()
+	if !d.isReadable(tap) {
+		t.Error("the nodes encrypt before the level has risen")
+	}
 	d.shows("swarm level --release", "released")
 	d.install(d.next, "node2", "node3")
 	d.showsOn("node2", "swarm level", fmt.Sprintf("Level: %d", store.Floor))
 	d.install(d.next, "node1", "node4")
 	d.shows("swarm level", newestLevel)
 	d.mesh("node1", "policy", "wait")
+	d.eventually("the nodes encrypt", func() error {
+		if d.isReadable(tap) {
+			return errors.New("a request is readable")
+		}
+		return nil
+	})
 	d.checkFeatures("kept")
 	checkCalls()
 
@@ -195,6 +205,16 @@ func (d releaseDrill) checkFeatures(name string) {
 			return nil
 		})
 	}
+}
+
+// isReadable reports whether a request between the drillEnds is readable, be it between tasks or to a published port.
+func (d releaseDrill) isReadable(tap *wiretap) bool {
+	before := tap.readable.Load()
+	for _, node := range drillEnds {
+		d.check(failure(d.in(d.taskOf("caller", node), "sample", "get", "-n", "10", "http://web:8080/?"+marker)))
+		d.check(failure(d.on(node, d.bin+"/sample", "get", "-n", "10", "http://"+d.address(node)+":8080/?"+marker)))
+	}
+	return tap.readable.Load() > before
 }
 
 // partner returns the address of the server on the lab's client machine.

@@ -120,9 +120,8 @@ set_up() {
 	done
 	if is_early "$1"; then turn_on "$1"; fi
 	case $1 in
-	cloud-subnet) client ip addr add 10.0.101.5/32 dev lo; blocks=(docs/cloud.md#create-the-cluster docs/cloud.md#create-the-cluster-2) ;;
-	# The manual encrypts all networks. One opts out, so that plain VXLAN crosses NAT too.
-	nat) translate; options=(--opt encrypted=false) blocks=(docs/cloud.md#nodes-behind-nat docs/cloud.md#nodes-behind-nat-2) ;;
+	cloud-subnet) client ip addr add 10.0.101.5/32 dev lo; blocks=(docs/cloud.md#a-private-network docs/cloud.md#a-private-network-2) ;;
+	nat) translate; blocks=(docs/cloud.md#create-the-cluster docs/cloud.md#create-the-cluster-2) ;;
 	floating-advertised) public=203.0.113 options=(--opt encrypted) ;;
 	vpn-link) start_vpn "$1"; blocks=(docs/cloud.md#a-cluster-over-the-tailnet docs/cloud.md#a-cluster-over-the-tailnet-2) ;;
 	wireguard-port) options=(--opt encrypted) ;;
@@ -242,7 +241,7 @@ row() {
 	set_up "$1"
 	printf '| %s |' "$1"
 	is_early "$1" || turn_on "$1"
-	[[ " $firewalls " != *" $1 "* ]] || admit_port "$1" >/dev/null || { echo "$1: a published port does not obey the firewall" >&2; failed=1; }
+	[[ " $firewalls " != *" $1 "* ]] || admit_port "$1" >&2 || { echo "$1: a published port does not obey the firewall" >&2; failed=1; }
 	check "$1"
 	quiet shares_image || failures+="  an image without a registry"$'\n'
 	verdict "$1" "turned on"

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/test/support/repairs"
-
+	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/repairs"
 )
 
 // limit is the name of a row in the manual's table.
@@ -34,7 +34,7 @@ var tableRow = regexp.MustCompile("(?m)^\\| \\*\\*(.+?)\\.\\*\\* .*\\| `(doctor|
 
 func TestLimitsAreNamed(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, 2)
+	s := startSite(t, lab.Options{Nodes: 2, Trusted: true}) // some limits are those of the plain tunnel
 	node := s.nodes[0]
 	s.meshctl("network", "create", "--driver", "overlay", "--ipv6", "net")
 	s.meshctl("service", "create", "--quiet", "--name", "app", "--network", "net", "--constraint", "node.hostname==node1",

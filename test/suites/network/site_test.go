@@ -91,7 +91,9 @@ type site struct {
 
 var labs atomic.Int32
 
-func newSite(t testing.TB, nodes int) *site {
+func newSite(t testing.TB, nodes int) *site { return startSite(t, lab.Options{Nodes: nodes}) }
+
+func startSite(t testing.TB, o lab.Options) *site {
 	need.Lab(t)
 	need.Full(t)
 	name := labname.Of(fmt.Sprint("net", labs.Add(1)))
@@ -100,7 +102,8 @@ func newSite(t testing.TB, nodes int) *site {
 		repairs.Check(t, name)
 		must(t, lab.Down(context.Background(), name, nil))
 	})
-	l, err := lab.Up(t.Context(), lab.Options{Name: name, Nodes: nodes, Managers: 1, EngineBridge: true, Meshd: *binFlag + "/meshd"})
+	o.Name, o.Managers, o.EngineBridge, o.Meshd = name, 1, true, *binFlag+"/meshd"
+	l, err := lab.Up(t.Context(), o)
 	must(t, err)
 	s := &site{Lab: l, t: t, dir: t.TempDir(), client: openHost(t, "/run/netns/"+name+"-"+lab.Client)}
 	s.infos, err = l.Ls(t.Context())
@@ -110,7 +113,7 @@ func newSite(t testing.TB, nodes int) *site {
 	}
 	must(t, l.Load(t.Context(), need.Path("build/sample.tar")))
 	eventually.Within(time.Minute).Every(time.Second).NoError(t, "eBPF on all nodes", func() error {
-		if out, _ := s.tryMeshctl("net", "check"); strings.Count(out, "data path ebpf") != nodes {
+		if out, _ := s.tryMeshctl("net", "check"); strings.Count(out, "data path ebpf") != o.Nodes {
 			return errors.New(out)
 		}
 		return nil

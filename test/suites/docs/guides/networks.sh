@@ -15,6 +15,7 @@ follow connect-two-stacks
 docker service create --detach --name guest --network shared registry.example.com/shop/web:1.0 >/dev/null
 check "the full name works from outside the stack" within meshctl service exec guest wget -qO- http://billing_api:8080/healthz
 
+follow encryption
 follow encrypted-networks
 check "the network is encrypted" prints encrypted docker network inspect --format '{{.Options}}' payments
 follow encrypted-networks-2
