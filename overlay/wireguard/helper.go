@@ -113,7 +113,7 @@ func serve(name, size string) error {
 	if udpgso.Broken() {
 		bind = unsegmented{bind}
 	}
-	dev := device.NewDevice(checksummed{t}, bind, logger)
+	dev := device.NewDevice(checksummed{batching{t}}, bind, logger)
 	defer dev.Close()
 	listener, err := ipc.UAPIListen(name, socket)
 	if err != nil {
