@@ -106,7 +106,7 @@ func serve(name, size string) error {
 		return errors.Join(err, t.Close())
 	}
 	logger := &device.Logger{Verbosef: device.DiscardLogf, Errorf: log.New(os.Stderr, "wireguard-go "+name+": ", log.LstdFlags).Printf}
-	var bind conn.Bind = fragmenting{conn.NewDefaultBind()}
+	var bind conn.Bind = newRewritten(fragmenting{conn.NewDefaultBind()})
 	if name == wellknown.VPNTunnel {
 		bind = &serverBind{Bind: conn.NewDefaultBind()}
 	}

@@ -2,9 +2,14 @@ package wireguard
 
 import (
 	"errors"
+	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
 	"golang.zx2c4.com/wireguard/conn"
+
+	"github.com/meshd/meshd/overlay/nft"
 )
 
 // unsegmented sends each packet by itself, for kernels that would damage a batch (UDP_SEGMENT).
@@ -30,4 +35,30 @@ func (b fragmenting) Send(packets [][]byte, to conn.Endpoint) error {
 		return unsegmented(b).Send(packets, to)
 	}
 	return err
+}
+
+// rewritten sends each packet by itself while a rule changes their source (nft.SourceTable). If the card computes no checksums, nftables
+// would give a batch a wrong one.
+type rewritten struct {
+	conn.Bind
+	asking  rate.Sometimes
+	hasRule atomic.Bool
+}
+
+func newRewritten(b conn.Bind) *rewritten {
+	return &rewritten{Bind: b, asking: rate.Sometimes{Interval: time.Second}}
+}
+
+// Send implements conn.Bind.
+func (b *rewritten) Send(packets [][]byte, to conn.Endpoint) error {
+	if len(packets) > 1 {
+		b.asking.Do(func() {
+			_, there, _ := nft.SenderOf() // without nftables there is no rule
+			b.hasRule.Store(there)
+		})
+	}
+	if b.hasRule.Load() {
+		return unsegmented{b.Bind}.Send(packets, to)
+	}
+	return b.Bind.Send(packets, to)
 }
