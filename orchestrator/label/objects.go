@@ -60,7 +60,7 @@ var (
 		"Keeps the level from rising (`meshctl swarm level --hold`).")
 	Encrypt = cluster.declare("mesh.encrypt", "=all", Label{Check: emptyOr("all", "opt-in")},
 		"Encrypts all networks, also in trusted subnets (`meshctl swarm init`).")
-	Trusted = cluster.declare("mesh.trusted-subnets", "=10.0.0.0/24", Label{Check: checkTrusted},
+	Trusted = cluster.declare("mesh.trusted-subnets", "=10.0.0.0/24", Label{Check: checkTrusted, New: true},
 		"Two nodes in one of these subnets do not encrypt their traffic. Also takes `none`.")
 	MaxTasks = cluster.declare("mesh.max-tasks", "=300000", Label{Parser: "limits"}, "Limits the number of tasks.")
 	MaxNodes = cluster.declare("mesh.max-nodes", "=20000", Label{Parser: "limits"}, "Limits the number of nodes.")

@@ -18,3 +18,9 @@ func TestParseTrusted(t *testing.T) {
 		}
 	}
 }
+
+func TestTrustedCanBeSetDuringAnUpgrade(t *testing.T) {
+	if got := OnCluster.FirstNew(nil, map[string]string{Trusted: "10.0.0.0/24"}); got != "" {
+		t.Errorf("%s is refused", got)
+	}
+}
