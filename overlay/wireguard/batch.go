@@ -5,7 +5,7 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 )
 
-// batching is a TUN device whose Read also returns the packets that wait behind the first one. wireguard-go sends those of one Read with one
+// batching is a TUN device whose Read also returns the packets that wait behind the first one. wireguard-go sends those of a Read with one
 // system call. But the kernel hands over large packets whole only for TCP, and splits those of the tunnel.
 type batching struct{ tun.Device }
 
