@@ -57,14 +57,13 @@ passed() {
 	done
 }
 
-# failures repeats where a log says what has failed, because CI may show only the end of the output.
+# failures repeats where a log says what has failed, because CI may show only the end of the output. tally adds the errors of Go's tests.
 failures() {
-	local progress='^ *time=|\.go:[0-9]+: .*( after [0-9.]+s|: 0 of [0-9]+ calls failed)$'
 	printf '\n%s:\n' "$1"
 	{
 		grep -aE -m 2 -A 4 --no-group-separator '^(Read|Write|Previous read|Previous write) at 0x' "$1"
-		grep -aE -m 3 -A 3 --no-group-separator '^ *--- FAIL|^FAIL  |^panic: |^fatal error: ' <(grep -avE "$progress" "$1") || tail -n 8 "$1"
-		grep -aP -m 3 '^FAIL\t' "$1"
+		grep -aE -m 3 -A 3 --no-group-separator '^FAIL  |^panic: |^fatal error: ' "$1"
+		grep -aP -m 3 '^ *--- FAIL|^FAIL\t' "$1" || tail -n 8 "$1"
 	} | cut -c 1-300
 }
 

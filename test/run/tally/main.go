@@ -2,7 +2,7 @@
 //
 //	go test -json ... | tally [-v] record FILE    prints progress and failures, and appends the outcomes to the file
 //	tally left-out FILE...                        prints each package whose tests lacked something, with a pattern for -run
-//	tally sum FILE...                             prints why tests were skipped, and the totals
+//	tally sum FILE...                             prints why tests were skipped or have failed, and the totals
 package main
 
 import (

@@ -29,7 +29,8 @@ type test struct{ Package, Test string }
 type outcome struct {
 	test
 	Action string
-	Reason string `json:",omitempty"`
+	Reason string   `json:",omitempty"`
+	Errors []string `json:",omitempty"`
 }
 
 type outcomes map[test]outcome
@@ -103,5 +104,18 @@ func (all outcomes) printSum(w io.Writer) {
 	for _, reason := range slices.SortedFunc(maps.Keys(reasons), mostFirst) {
 		fmt.Fprintf(w, "%7d  %s\n", reasons[reason], reason)
 	}
+	all.printErrors(w)
 	fmt.Fprintf(w, "\n%d passed, %d failed, %d skipped\n", totals[passed], totals[failed], totals[skipped])
+}
+
+// printErrors repeats why tests have failed, because CI may show only the end of the output.
+func (all outcomes) printErrors(w io.Writer) {
+	for _, t := range slices.SortedFunc(maps.Keys(all), func(a, b test) int { return strings.Compare(a.Test, b.Test) }) {
+		if len(all[t].Errors) > 0 {
+			fmt.Fprintf(w, "\n%s:\n", t.Test)
+		}
+		for _, line := range all[t].Errors {
+			fmt.Fprintf(w, "%.400s\n", strings.TrimRight(line, "\n"))
+		}
+	}
 }

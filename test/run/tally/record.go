@@ -14,11 +14,14 @@ import (
 // slowSeconds is the duration from which a test that passes gets a line of its own. A suite of labs would be silent for minutes otherwise.
 const slowSeconds = 20
 
+// errorLines is how much of a test's errors the sum repeats.
+const errorLines = 6
+
 // event is a line of go test -json; see go doc test2json.
 type event struct {
 	test
-	Action, Output string
-	Elapsed        float64
+	Action, Output, OutputType string
+	Elapsed                    float64
 }
 
 var (
@@ -33,12 +36,16 @@ type recorder struct {
 	outcomes *json.Encoder
 	// running has the output of the tests and packages that have not ended.
 	running map[test][]string
+	// errors has the first lines that those tests have reported as errors.
+	errors map[test][]string
 	// blamed are the packages in which a test has failed.
 	blamed map[string]bool
 }
 
 func record(events io.Reader, out, outcomes io.Writer, verbose bool) error {
-	r := recorder{out: out, outcomes: json.NewEncoder(outcomes), running: map[test][]string{}, blamed: map[string]bool{}}
+	r := recorder{
+		out: out, outcomes: json.NewEncoder(outcomes), running: map[test][]string{}, errors: map[test][]string{}, blamed: map[string]bool{},
+	}
 	if verbose {
 		r.out = io.Discard
 	}
@@ -67,6 +74,9 @@ func (r recorder) handle(e event) error {
 		if !framing.MatchString(e.Output) {
 			r.running[e.test] = append(r.running[e.test], e.Output)
 		}
+		if strings.HasPrefix(e.OutputType, "error") && len(r.errors[e.test]) < errorLines {
+			r.errors[e.test] = append(r.errors[e.test], e.Output)
+		}
 	case passed, failed, skipped:
 		if e.Test == "" {
 			return r.endPackage(e)
@@ -82,7 +92,7 @@ func (r recorder) endTest(e event) error {
 	result := outcome{test: e.test, Action: e.Action}
 	switch {
 	case e.Action == failed:
-		r.blamed[e.Package] = true
+		r.blamed[e.Package], result.Errors = true, r.errors[e.test]
 		fmt.Fprintf(r.out, "--- FAIL: %s (%.2fs)\n%s", e.Test, e.Elapsed, strings.Join(output, ""))
 	case e.Action == skipped:
 		result.Reason = skipReason(output)

@@ -28,6 +28,9 @@ func TestEveryKindOfFailureIsShownAndCounted(t *testing.T) {
 			t.Errorf("want %q in:\n%s", want, got)
 		}
 	}
+	if _, end, _ := strings.Cut(got, "needs a tool"); !strings.Contains(end, "wrong answer") {
+		t.Errorf("want the error again at the end:\n%s", got)
+	}
 	if strings.Contains(got, "chatter") {
 		t.Errorf("want no output of tests that did not fail:\n%s", got)
 	}
