@@ -97,6 +97,7 @@ func serve(name, size string) error {
 	if err != nil {
 		return fmt.Errorf("MTU: %w", err)
 	}
+	outrankContainers()
 	t, err := tun.CreateTUN(name, mtu)
 	if err != nil {
 		return fmt.Errorf("create TUN device %s (is there /dev/net/tun?): %w", name, err)
@@ -136,6 +137,14 @@ func serve(name, size string) error {
 	case err := <-failed:
 		return err
 	}
+}
+
+// outrankContainers gives the helper the highest priority, as the kernel's packet processing has. A packet passes through several
+// goroutines, and each would wait for a processor beside busy containers. The helper also works without it.
+func outrankContainers() {
+	const highest = -20
+	_ = unix.Setpriority(unix.PRIO_PGRP, os.Getpid(), highest)                 // all threads; Start has made it a group's leader
+	_ = os.WriteFile("/proc/self/autogroup", []byte(strconv.Itoa(highest)), 0) // see sched(7)
 }
 
 func accept(l net.Listener, dev *device.Device) error {
