@@ -16,23 +16,31 @@ import (
 // check probes a machine over TCP with sign, pings its daemon over UDP, and sends the result to the loop. unanswered is set if the
 // node recently missed a probe. In that case, check also notifies other nodes unless the first attempt succeeds promptly.
 func (g *Gossip) check(ctx context.Context, m Member, sign func(context.Context, netip.AddrPort) bool, unanswered bool) {
-	tctx, end := context.WithTimeout(ctx, checkTime)
+	checking, end := context.WithCancel(ctx)
 	defer end()
 	var answered atomic.Bool
 	var tries sync.WaitGroup
 	for i := range checkTries {
 		tries.Go(func() {
-			tick.Sleep(tctx, time.Duration(i)*checkTime/checkTries)
-			if i == 1 && unanswered && tctx.Err() == nil {
+			delay := time.Duration(i) * checkTime / checkTries
+			if !tick.Sleep(checking, delay) {
+				return
+			}
+			if i == 1 && unanswered {
 				g.reportMissedProbe(m.ID)
 			}
-			if tctx.Err() == nil && sign(tctx, m.Addr) {
+			// The time counts from here, so that a daemon which has waited for a processor does not blame the peer.
+			trying, cancel := context.WithTimeout(checking, checkTime-delay)
+			defer cancel()
+			if sign(trying, m.Addr) {
 				answered.Store(true)
 				end()
 			}
 		})
 	}
-	heard := g.Ping(tctx, m.ID, m.Addr) == nil
+	pinging, cancel := context.WithTimeout(checking, checkTime)
+	defer cancel()
+	heard := g.Ping(pinging, m.ID, m.Addr) == nil
 	tries.Wait()
 	if ctx.Err() != nil {
 		return

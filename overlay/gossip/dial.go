@@ -2,12 +2,11 @@ package gossip
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/netip"
+	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/wellknown"
 )
@@ -36,10 +35,22 @@ func (d dialer) dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 	return (&net.Dialer{LocalAddr: &net.TCPAddr{IP: d.source(to).AsSlice()}}).DialContext(ctx, "tcp", to.String())
 }
 
-// reach reports whether the peer's kernel responds to a TCP connection attempt, by accepting or refusing it.
+// reach reports whether the peer's kernel responds to a TCP connection attempt, by accepting or refusing it. It asks the socket
+// again when ctx ends, since the response may have come while this process did not run.
 func (d dialer) reach(ctx context.Context, addr netip.AddrPort) bool {
-	err := d.connect(ctx, addr)
-	return err == nil || errors.Is(err, unix.ECONNREFUSED)
+	const poll = 10 * time.Millisecond
+	p, err := d.openProber(addr)
+	if err != nil {
+		return false
+	}
+	defer p.close()
+	p.probe()
+	for waits := true; !p.answered(); waits = tick.Sleep(ctx, poll) {
+		if !waits {
+			return false
+		}
+	}
+	return true
 }
 
 // accepts reports whether a process listens at addr.

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/long"
 )
@@ -99,9 +101,28 @@ func TestReach(t *testing.T) {
 		t.Error("refused connection reported as silence")
 	}
 	cancel()
-	if (dialer{}).reach(ctx, addr) {
+	if !(dialer{}).reach(ctx, addr) {
+		t.Error("a response that came while this process was paused reported as silence")
+	}
+	if (dialer{}).reach(ctx, deafPort(t)) {
 		t.Error("timeout reported as an answer")
 	}
+}
+
+// deafPort returns a port at which all packets are dropped.
+func deafPort(t *testing.T) netip.AddrPort {
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 79, 255, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	raw, _ := l.SyscallConn()
+	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	raw.Control(func(fd uintptr) { err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l.Addr().(*net.TCPAddr).AddrPort()
 }
 
 // A node that loses most of its peers at once must assume that the fault is its own.
