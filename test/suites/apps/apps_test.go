@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
@@ -12,11 +11,12 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/need"
 )
 
 var (
-	seedFlag   = flag.Uint64("apps.seed", 0, "seed of the faults; 0: a different one each time")
+	seedFlag   = flag.Uint64("apps.seed", 0, "seed of the faults; 0: a fixed one, or a new one in the long run")
 	faultsFlag = flag.Int("apps.faults", len(kinds), "number of faults; the default is one of each kind")
 )
 
@@ -35,7 +35,7 @@ func chooseSeed(t *testing.T) uint64 {
 	if *stepsFlag == 0 { // the operator's disks change PATH
 		t.Parallel()
 	}
-	return cmp.Or(*seedFlag, rand.Uint64())
+	return cmp.Or(*seedFlag, long.Seed())
 }
 
 func TestDrills(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/repairs"
 )
 
@@ -74,6 +75,7 @@ func (d *drill) start(o lab.Options, images ...string) {
 // up starts the machines, and loads the images into their engines.
 func (d *drill) up(o lab.Options) {
 	o.Nodes, o.Meshd = len(nodes), cmp.Or(o.Meshd, os.Getenv("MESHD"), root+"/bin/meshd")
+	o.Trusted = o.Trusted || !long.Run() // wireguard-go takes much of the processors
 	var err error
 	d.lab, err = lab.Up(d.t.Context(), o)
 	d.must(err)

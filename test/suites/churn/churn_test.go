@@ -1,6 +1,7 @@
 package churn
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -29,7 +30,7 @@ func flags() parameters {
 	}
 	return parameters{
 		time:  flag.Duration("churn.time", length, "duration of the steps of one seed"),
-		seed:  flag.Uint64("churn.seed", 0, "seed of the steps; 0: a different one each time"),
+		seed:  flag.Uint64("churn.seed", 0, "seed of the steps; 0: a fixed one, or a new one in the long run"),
 		seeds: flag.Int("churn.seeds", 1, "number of consecutive seeds to test, each with its own cluster"),
 		limit: flag.Duration("churn.limit", time.Second, "how long answers may be wrong after all nodes have acknowledged a change"),
 		bin:   flag.String("churn.bin", "../../../bin", "directory of the binaries"),
@@ -41,10 +42,7 @@ var given = flags()
 func TestChurn(t *testing.T) {
 	need.Lab(t)
 	need.Full(t)
-	seed := *given.seed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
+	seed := cmp.Or(*given.seed, long.Seed())
 	bin, err := filepath.Abs(*given.bin)
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/probe"
 	"github.com/meshd/meshd/test/support/repairs"
 )
@@ -106,6 +107,7 @@ func (s *scene) up(bin string) error {
 	})
 	var err error
 	o := lab.Options{Name: labName, Nodes: 4, Managers: 3, Meshd: filepath.Join(bin, "meshd"), Progress: os.Stderr}
+	o.Trusted = !long.Run() // four processes of wireguard-go take half a processor
 	if s.lab, err = lab.Up(s.ctx, o); err != nil {
 		return err
 	}

@@ -37,7 +37,7 @@ func TestPrimary(t *testing.T) {
 
 	now := e.primary()
 	e.leadsTo(now) // although all three pass
-	seed := rand.Uint64()
+	seed := long.Seed()
 	t.Log("seed", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range inLongRun(3, 1) {
