@@ -93,12 +93,12 @@ func ofEncrypted(s State, err error) error {
 // routes by then.
 func (e *encryption) removeDevices(k kernel, s State, host hostInfo) error {
 	var errs []error
-	wanted := e.wantDevices(s, host)
-	if len(wanted) > 1 {
-		errs = append(errs, e.putDevice(k, s, host, wanted[1]))
+	keys, needed := e.ring.Public(), s.needsWireGuard()
+	if needed && len(keys) > 1 {
+		errs = append(errs, e.putDevice(k, s, host, e.wantDevices(s, host)[1]))
 	}
 	for name := range host.wireguard {
-		if !slices.ContainsFunc(wanted, func(d wireguard.Device) bool { return d.Name == name }) {
+		if !needed || !slices.ContainsFunc(keys, func(key wireguard.PublicKey) bool { return wireguard.DeviceName(key.Epoch) == name }) {
 			errs = append(errs, k.removeWireGuard(name))
 		}
 	}

@@ -155,10 +155,10 @@ func (h hostInfo) portOf(p Peer, ifindex int) uint16 {
 	return 0
 }
 
-// keysSettled reports whether all live peers have the cluster's newest keys, except those to which no path may exist.
+// keysSettled reports whether all live peers have the cluster's newest keys, except those that have never had a session.
 func (h hostInfo) keysSettled(s State) bool {
 	for _, p := range s.encryptedPeers() {
-		if !p.Down && h.lastHandshake(p, s.KeyEpoch).IsZero() && (p.Protection != ProtectionOutbound || h.hasSession(p)) {
+		if !p.Down && h.lastHandshake(p, s.KeyEpoch).IsZero() && h.hasSession(p) {
 			return false
 		}
 	}

@@ -18,8 +18,8 @@ type reachability struct {
 	// unreached are those of them with ProtectionOutbound. changed gets a value when that set changes.
 	unreached map[string]bool
 	changed   chan struct{}
-	// any says that this node has a path to a peer, or has no peer that is up.
-	any bool
+	// connected says that this node has a path to a peer, or has no peer that is up.
+	connected bool
 }
 
 func (r *reachability) update(s State, host hostInfo, now time.Time) {
@@ -45,7 +45,7 @@ func (r *reachability) update(s State, host hostInfo, now time.Time) {
 		r.unreached = unreached
 		tick.Wake(r.changed)
 	}
-	r.awaited, r.any = awaited, !s.empty() && (up == 0 || up > len(awaited))
+	r.awaited, r.connected = awaited, !s.empty() && (up == 0 || up > len(awaited))
 }
 
 // awaitsHandshake reports whether a first handshake is likely to come soon.
@@ -66,14 +66,15 @@ func (o *Overlay) Unreached() (map[string]bool, <-chan struct{}) {
 	return o.reach.unreached, o.reach.changed
 }
 
-// ReachesPeer reports whether this node has a path to a peer, or has no peer that is up. Until then, each call reads the devices.
+// ReachesPeer reports whether this node has a path to a peer, or has no peer that is up. While the first handshake is due, each
+// call reads the devices.
 func (o *Overlay) ReachesPeer() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.reach.awaited) > 0 && !o.reach.any {
+	if !o.reach.connected && o.reach.awaitsHandshake(time.Now()) {
 		_ = o.reconcile(false) // Run retries what failed
 	}
-	return o.reach.any
+	return o.reach.connected
 }
 
 // MappedPort returns the source port of a peer's WireGuard packets, and the epoch of their key. The port is zero without a session.

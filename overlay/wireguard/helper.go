@@ -107,7 +107,7 @@ func serve(name, size string) error {
 		return errors.Join(err, t.Close())
 	}
 	logger := &device.Logger{Verbosef: device.DiscardLogf, Errorf: log.New(os.Stderr, "wireguard-go "+name+": ", log.LstdFlags).Printf}
-	var bind conn.Bind = newRewritten(fragmenting{conn.NewDefaultBind()})
+	var bind conn.Bind = newSegmenting(conn.NewDefaultBind())
 	if name == wellknown.VPNTunnel {
 		bind = &serverBind{Bind: conn.NewDefaultBind()}
 	}

@@ -25,40 +25,30 @@ func (b unsegmented) Send(packets [][]byte, to conn.Endpoint) error {
 	return nil
 }
 
-// fragmenting repeats a batch packet by packet if these exceed the MTU of the path. The kernel fragments only single datagrams.
-type fragmenting struct{ conn.Bind }
-
-// Send implements conn.Bind. Receivers drop the packets that arrive twice.
-func (b fragmenting) Send(packets [][]byte, to conn.Endpoint) error {
-	err := b.Bind.Send(packets, to)
-	if errors.Is(err, unix.EMSGSIZE) || errors.Is(err, unix.EINVAL) {
-		return unsegmented(b).Send(packets, to)
-	}
-	return err
-}
-
-// rewritten sends each packet by itself while a rule changes their source (nft.SourceTable). If the card computes no checksums, nftables
-// would give a batch a wrong one.
-type rewritten struct {
+// segmenting sends a batch as one, except in two cases. Its packets may exceed the MTU of the path, and the kernel fragments only single
+// datagrams. Or a rule changes their source (nft.SourceTable), which gives a batch a wrong checksum if the card computes none.
+type segmenting struct {
 	conn.Bind
 	asking  rate.Sometimes
 	hasRule atomic.Bool
 }
 
-func newRewritten(b conn.Bind) *rewritten {
-	return &rewritten{Bind: b, asking: rate.Sometimes{Interval: time.Second}}
+func newSegmenting(b conn.Bind) *segmenting {
+	return &segmenting{Bind: b, asking: rate.Sometimes{Interval: time.Second}}
 }
 
-// Send implements conn.Bind.
-func (b *rewritten) Send(packets [][]byte, to conn.Endpoint) error {
+// Send implements conn.Bind. Receivers drop the packets that arrive twice.
+func (b *segmenting) Send(packets [][]byte, to conn.Endpoint) error {
 	if len(packets) > 1 {
 		b.asking.Do(func() {
 			_, there, _ := nft.SenderOf() // without nftables there is no rule
 			b.hasRule.Store(there)
 		})
 	}
-	if b.hasRule.Load() {
-		return unsegmented{b.Bind}.Send(packets, to)
+	if !b.hasRule.Load() {
+		if err := b.Bind.Send(packets, to); !errors.Is(err, unix.EMSGSIZE) && !errors.Is(err, unix.EINVAL) {
+			return err
+		}
 	}
-	return b.Bind.Send(packets, to)
+	return unsegmented{b.Bind}.Send(packets, to)
 }
