@@ -112,9 +112,6 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 				added[label] = f.Value.String()
 			}
 		})
-		if value, given := added[label.Trusted]; given && value == "" { // managers take an empty label for one that a client has dropped
-			added[label.Trusted] = label.NoneTrusted
-		}
 		if len(added) > 0 {
 			there.API = dockercmd.LabellingAPI{APIClient: dockerCLI.Client(), Labels: added}
 		}

@@ -138,7 +138,7 @@ func rotateToken(token string) string {
 // zero means "unchanged".
 func mergeSwarmSpec(old, spec swarm.Spec) swarm.Spec {
 	spec.Name = old.Name
-	kept := []string{label.LogLimit, label.BackupPassword, label.Metadata, label.OldPorts, label.Trusted} // some clients drop the labels
+	kept := []string{label.LogLimit, label.BackupPassword, label.Metadata, label.OldPorts} // some clients drop the labels
 	for _, l := range kept {
 		if value := cmp.Or(spec.Labels[l], old.Labels[l]); value != "" {
 			spec.Labels[l] = value
