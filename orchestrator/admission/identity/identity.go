@@ -169,7 +169,8 @@ func confirms(nodes []*store.Node, self *store.Node, c Claim) bool {
 func keyHolder(nodes []*store.Node, self *store.Node, c Claim, k store.EncryptionKey, displaced []*store.Node) *store.Node {
 	return find(nodes, self, func(o *store.Node) bool {
 		back := down(o) && (!c.From.IsValid() || sameAddr(o.DataAddr, c.From) && sameAddr(o.DataAddr, c.DataAddr))
-		return !back && !slices.Contains(displaced, o) && slices.ContainsFunc(o.Keys, func(other store.EncryptionKey) bool {
+		losesKeys := slices.Contains(displaced, o) && !o.NAT.Hidden() // see Displace
+		return !back && !losesKeys && slices.ContainsFunc(o.Keys, func(other store.EncryptionKey) bool {
 			return slices.Equal(other.Key, k.Key)
 		})
 	})

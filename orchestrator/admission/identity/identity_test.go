@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
@@ -214,5 +215,13 @@ func TestSettle(t *testing.T) {
 		if s.View(func(v *store.View) { after = v.Index() }); after != before {
 			t.Error("Settle changed the nodes again")
 		}
+	}
+}
+
+func TestKeyOfNodeBehindNATCannotBeTaken(t *testing.T) {
+	home, thief := node("home", "home", "192.168.1.10", swarm.NodeStateReady), node("thief", "thief", "192.0.2.9", swarm.NodeStateReady)
+	home.NAT = protocol.NATOutbound
+	if d := Decide([]*store.Node{home, thief}, thief, Claim{DataAddr: home.DataAddr, Keys: home.Keys}); len(d.Keys) > 0 {
+		t.Errorf("two nodes have the same key: %+v", d)
 	}
 }
