@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 
@@ -12,6 +13,8 @@ import (
 // peers returns the other nodes, and how this one reaches each of them.
 func peers(in Input, nodes map[string]node) (out []overlay.Peer) {
 	self := protocol.NodeByID(in.Nodes, in.Self)
+	moved := self // the managers may still list this node at its former address
+	moved.DataAddr = cmp.Or(in.SelfAddr, self.DataAddr)
 	for _, n := range in.Nodes {
 		if n.ID == in.Self || !n.DataAddr.IsValid() || nodes[n.ID].state == nodeReplaced {
 			continue
@@ -20,6 +23,9 @@ func peers(in Input, nodes map[string]node) (out []overlay.Peer) {
 			ID: n.ID, Addr: n.DataAddr, Transport: overlay.TransportVXLAN, Protection: protection(in.Encryption, self, n),
 			Endpoints: endpoints(self, n), Keys: keys(n, !self.SharesRouter(n)),
 			Down: nodes[n.ID].state == nodeDown, Silent: in.Dead[n.ID] || in.Doubted[n.ID],
+		}
+		if p.Protection == overlay.ProtectionTrusted {
+			p.Protection = protection(in.Encryption, moved, n)
 		}
 		if n.Direct && p.Protection != overlay.ProtectionOutbound {
 			p.Transport = overlay.TransportDirect
@@ -31,11 +37,13 @@ func peers(in Input, nodes map[string]node) (out []overlay.Peer) {
 
 func protection(e protocol.Encryption, self, peer protocol.Node) overlay.Protection {
 	switch {
-	case e.Trusts(self, peer) && e.Pairs && !peer.Old:
+	case peer.Old:
+		return overlay.ProtectionKept
+	case e.Trusts(self, peer) && e.Pairs:
 		return overlay.ProtectionTrusted
 	case self.NAT == protocol.NATOutbound || peer.NAT == protocol.NATOutbound:
 		return overlay.ProtectionOutbound
-	case !e.Pairs || peer.Old:
+	case !e.Pairs:
 		return overlay.ProtectionKept
 	}
 	return overlay.ProtectionEncrypted
