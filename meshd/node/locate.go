@@ -27,6 +27,8 @@ const (
 	locatePoll = 10 * time.Second
 	// callbackEvery is how often an outbound-only node tests whether its router forwards the control port by now.
 	callbackEvery = 5 * time.Minute
+	// maxMissed is the number of callbacks in a row that a running node must miss to become outbound-only, which changes all its paths.
+	maxMissed = 3
 )
 
 // translates reports whether a manager sees the node at an address that the node neither has nor advertises. An address for the data
@@ -117,6 +119,7 @@ type location struct {
 func (n *Node) keepLocated(ctx context.Context) error {
 	var tested netip.Addr // the source address at the last callback
 	var testedAt time.Time
+	missed := 0
 	for {
 		select {
 		case <-ctx.Done():
@@ -144,8 +147,12 @@ func (n *Node) keepLocated(ctx context.Context) error {
 				continue
 			}
 		}
-		tested, testedAt = reply.From, time.Now()
-		if err := n.relocate(rec.located(reply)); err != nil {
+		next := rec.located(reply)
+		if missed++; next.NAT == protocol.NATOutbound && rec.NAT != next.NAT && missed < maxMissed {
+			continue
+		}
+		tested, testedAt, missed = reply.From, time.Now(), 0
+		if err := n.relocate(next); err != nil {
 			return err
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // PortInUseError says what has a port that meshd needs. It is an errdefs.ErrUnavailable.
@@ -72,11 +73,11 @@ func WireGuardInUse(first uint16) error {
 }
 
 // FreeWireGuardPort returns the first of two UDP ports that no other program has, and that are not reserved: first, or else ten more,
-// and so on. It returns first if it finds none.
+// and so on, except for the port of devices. It returns first if it finds none.
 func FreeWireGuardPort(first uint16, reserved map[uint16]bool) uint16 {
 	const step, attempts = 10, 20
 	for port := int(first); port < min(int(first)+step*attempts, math.MaxUint16); port += step {
-		if p := uint16(port); !reserved[p] && !reserved[p+1] && WireGuardInUse(p) == nil {
+		if p := uint16(port); (p == first || p != wellknown.VPNPort) && !reserved[p] && !reserved[p+1] && WireGuardInUse(p) == nil {
 			return p
 		}
 	}
