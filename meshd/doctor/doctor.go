@@ -180,6 +180,9 @@ func Encryption(sessions []Session, now time.Time) (out []Finding) {
 	const check = CheckEncryption
 	for _, s := range sessions {
 		switch {
+		case !s.Unreached(now) && s.Pending && !s.Down:
+			out = append(out, problem(check, "if that lasts, let large UDP packets and their fragments pass between them",
+				"traffic to %s is not encrypted yet: WireGuard has a session, but packets of the full size have not passed it", s.Name))
 		case !s.Unreached(now):
 		case !s.Keyed:
 			out = append(out, problem(check, "see the other findings and journalctl -u meshd on both nodes",

@@ -49,7 +49,7 @@ func (s *Server) join(ctx context.Context, in joinRequest) (any, error) {
 	n.SetSource(rpc.RemoteAddr(ctx))
 	encryption := c.Encryption()
 	n.Unreached = in.Unreached && encryption.Pairs
-	if err := cmp.Or(n.CheckVersion(), checkEncrypts(encryption, n)); err != nil {
+	if err := cmp.Or(n.CheckVersion(), checkEncrypts(s.cfg.Store, n)); err != nil {
 		s.cfg.Logger.Warn("join request rejected", "from", rpc.Source(ctx), "error", err)
 		return nil, err
 	}

@@ -38,6 +38,7 @@ func All() []Judge {
 		eachService(wasScaled, judgeScaling),
 		wholeTopic(nil, judgeSize),
 		wholeTopic(nil, judgeLevel),
+		wholeTopic(nil, judgePlainNodes),
 		wholeTopic(nil, judgeRoot),
 		wholeTopic(nil, judgeCredentials),
 		wholeTopic(nil, judgeDevices),

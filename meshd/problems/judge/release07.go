@@ -1,0 +1,28 @@
+package judge
+
+// This file has what a peer of release 0.7 still needs. Release 0.9 deletes it.
+
+import (
+	"slices"
+
+	"github.com/meshd/meshd/internal/phrase"
+	"github.com/meshd/meshd/meshd/problems/catalog"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// judgePlainNodes reports the nodes of release 0.7 whose traffic should be encrypted.
+func judgePlainNodes(q *inquiry) {
+	q.reads(store.KindCluster, store.KindNode)
+	var names []string
+	all := q.Nodes()
+	for _, n := range all {
+		if n.Capability() < store.Capability && !n.TooOld() && !q.Cluster().MaySendPlain(n, all) {
+			names = append(names, OfNode(n).Name)
+		}
+	}
+	if slices.Sort(names); len(names) > 0 {
+		q.warn(OfCluster(), "old nodes", catalog.NodeUnencrypted,
+			"traffic to and from "+phrase.Some(names, namedTasks)+" is not encrypted, because meshd is of release 0.7 there",
+			"upgrade with `meshctl node upgrade`, or remove nodes that are gone").For = underWay
+	}
+}
