@@ -188,7 +188,8 @@ func (m *Membership) explainFirewall(ctx context.Context, managers []string, err
 	if !ok {
 		return err
 	}
-	return fmt.Errorf("%w. If the manager has a firewall, run there first: meshctl node allow %s (behind NAT, the address that the manager sees)", err, source)
+	return fmt.Errorf("%w. Check the address and the port. If the manager has a firewall, run there first: meshctl node allow %s "+
+		"(or this machine's public address, if it is behind NAT)", err, source)
 }
 
 // joinAny sends the request to join to each manager until one accepts it, and returns that manager's address. It returns the last error
