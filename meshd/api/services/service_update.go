@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/deploy/history"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
@@ -23,6 +25,8 @@ import (
 type serviceChange struct {
 	deploy.Change
 	base uint64 // the service's version that the client has read
+	// unsized is set if the client has named no number of replicas.
+	unsized bool
 }
 
 func readServiceChange(w http.ResponseWriter, r *http.Request) (ch serviceChange, err error) {
@@ -53,8 +57,18 @@ func readServiceChange(w http.ResponseWriter, r *http.Request) (ch serviceChange
 	if err := spec.ValidateUpdate(&ch.Spec); err != nil {
 		return ch, err
 	}
+	ch.unsized = cmp.Or(ch.Spec.Mode.Replicated, &swarm.ReplicatedService{}).Replicas == nil
 	spec.Normalize(&ch.Spec)
 	return ch, nil
+}
+
+// keepSize gives a spec without a number of replicas the configured one. A stopped service gets the number that it had.
+func (ch *serviceChange) keepSize(v *store.View, ref string) {
+	old, err := lookup.Service(v, ref)
+	if err != nil || !ch.unsized || ch.Spec.Mode.Replicated == nil || old.Spec.Mode.Replicated == nil || v.Level() < store.Capability {
+		return
+	}
+	ch.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(stopped.Replicas(&old.Spec))}
 }
 
 func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c member.Control) error {
@@ -62,6 +76,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
+	c.Store().View(func(v *store.View) { ch.keepSize(v, r.PathValue("id")) })
 	operated, err := ch.operate(r, c)
 	if err != nil {
 		return err

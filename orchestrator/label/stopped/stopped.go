@@ -5,6 +5,7 @@
 package stopped
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"strconv"
@@ -29,11 +30,20 @@ func Set(s *swarm.ServiceSpec, seconds *int) {
 	s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64)}
 }
 
+// Replicas returns the number of replicas that a service has while it is not stopped. It is zero in other modes.
+func Replicas(s *swarm.ServiceSpec) uint64 {
+	if !Is(s) {
+		return *cmp.Or(cmp.Or(s.Mode.Replicated, &swarm.ReplicatedService{}).Replicas, new(uint64))
+	}
+	text, _, _ := strings.Cut(s.Labels[label.Stopped], ",")
+	n, _ := strconv.ParseUint(text, 10, 32) // an invalid number counts as one
+	return max(n, 1)
+}
+
 // Clear gives a stopped service its replicas back.
 func Clear(s *swarm.ServiceSpec) {
-	text, _, _ := strings.Cut(s.Labels[label.Stopped], ",")
-	if n, _ := strconv.ParseUint(text, 10, 32); Is(s) { // an invalid number counts as one
-		s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(max(n, 1))}
+	if Is(s) {
+		s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(Replicas(s))}
 	}
 	delete(s.Labels, label.Stopped)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/publish"
+	"github.com/meshd/meshd/orchestrator/label/stopped"
 )
 
 // translate returns the specs of the chosen services.
@@ -54,6 +55,8 @@ func (d *facts) convert(p *types.Project) (translate.Result, error) {
 func (d *facts) prepare(s types.ServiceConfig) types.ServiceConfig {
 	if n, scaled := d.Scale[s.Name]; scaled || slices.Contains(d.Idle, s.Name) {
 		s.SetScale(n)
+	} else if old := d.deployed[s.Name]; keepsScale(s, old) {
+		s.SetScale(int(max(stopped.Replicas(&old), 1)))
 	}
 	for i, port := range s.Ports { // Compose takes any one port of a range
 		s.Ports[i].Published, _, _ = strings.Cut(port.Published, "-")
@@ -63,6 +66,13 @@ func (d *facts) prepare(s types.ServiceConfig) types.ServiceConfig {
 		s.PullPolicy = ""
 	}
 	return s
+}
+
+// keepsScale reports whether a service names no number of replicas, and has one from an earlier command. Its volumes and files depend on it.
+func keepsScale(s types.ServiceConfig, old swarm.ServiceSpec) bool {
+	deploy := cmp.Or(s.Deploy, &types.DeployConfig{})
+	replicated := old.Mode.Replicated != nil && cmp.Or(deploy.Mode, "replicated") == "replicated"
+	return replicated && s.Scale == nil && deploy.Replicas == nil && old.Labels[label.Scale] == "" && stopped.Replicas(&old) != 1
 }
 
 // complete gives a service its image and its node, and decides whether its tasks are replaced.
