@@ -309,10 +309,12 @@ func (s *sender) sendService(ctx context.Context, service Service, old swarm.Ser
 	s.record(ctx, old.ID, service, updated.Warnings)
 	switch stored := s.changes[len(s.changes)-1].Stored; {
 	case !inProject:
-	case stored != nil && reflect.DeepEqual(stored.Spec, old.Spec):
-		s.say("Service %s is up to date", service.Name)
-	default:
+	case stored == nil || !reflect.DeepEqual(stored.Spec, old.Spec):
 		s.say("Updating service %s (id: %s)", service.Name, old.ID)
+	case stored.JobStatus != nil && old.JobStatus != nil && stored.JobStatus.JobIteration != old.JobStatus.JobIteration:
+		s.say("Running job %s again", service.Name)
+	default:
+		s.say("Service %s is up to date", service.Name)
 	}
 	return nil
 }

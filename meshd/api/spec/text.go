@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -16,8 +17,11 @@ import (
 // expandTemplates returns a service's container with its templates expanded for a sample task.
 func expandTemplates(s *swarm.ServiceSpec) (*swarm.ContainerSpec, error) {
 	c, err := placeholder.NewExpander(sampleValues(s), placeholder.MaxSpec, nil).ExpandSpec(*s.TaskTemplate.ContainerSpec)
-	if err != nil {
+	switch {
+	case errors.Is(err, placeholder.ErrTooLarge):
 		return nil, fault.Invalid("ContainerSpec: %v", err)
+	case err != nil:
+		return nil, fault.Invalid("ContainerSpec: %v; if the text is meant for your program, write {{`{{`}} in place of each {{", err)
 	}
 	return &c, nil
 }

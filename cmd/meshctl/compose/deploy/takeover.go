@@ -14,8 +14,10 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
 	"github.com/meshd/meshd/cmd/meshctl/rollout"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/internal/phrase"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
@@ -122,12 +124,25 @@ func (d *projectDeploy) checkPorts(ctx context.Context, stack translate.Result) 
 func (d *projectDeploy) rehearse(ctx context.Context, move project.Move, stack translate.Result) error {
 	err := ask(ctx, d.cli, project.CallCheck, move, nil)
 	if err == nil && !d.DryRun {
-		_, err = d.send(ctx, stack.Specs, true)
+		var result stacks.Result
+		if result, err = d.send(ctx, stack.Specs, true); err == nil {
+			err = checkFit(result.Plan)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	return nil
+}
+
+// checkFit returns an error for each service whose tasks would get no node.
+func checkFit(plan report.Plan) (err error) {
+	for _, o := range plan.Objects {
+		for _, why := range slices.Sorted(maps.Keys(o.Unplaced)) {
+			err = errors.Join(err, fmt.Errorf("service %s would not run: %s", o.Name, why))
+		}
+	}
+	return err
 }
 
 // unhealthyAsBefore reports whether a deploy has only failed for health checks that did not pass under Compose either.
