@@ -165,6 +165,30 @@ func TestTaskFailures(t *testing.T) {
 	}
 }
 
+func TestSparedTaskRunsOnWhileUnhealthy(t *testing.T) {
+	r, spared := newRig(t), task("t1", "assigned", "running")
+	spared.Spared = true
+	r.start()
+	r.send(full(spared))
+	r.waitForState("t1", swarm.TaskStateRunning)
+	reports := func(text string) {
+		r.waitFor("the error is "+text, func() bool {
+			all := r.managers.Statuses("t1")
+			return all[len(all)-1].State == swarm.TaskStateRunning && all[len(all)-1].Err == text
+		})
+	}
+	r.engine.Unhealthy("t1")
+	reports("unhealthy, and left running")
+	r.engine.Recover("t1")
+	reports("")
+	r.engine.Unhealthy("t1")
+	reports("unhealthy, and left running")
+	r.send(full(task("t1", "running", "running")))
+	if got := r.waitForState("t1", swarm.TaskStateFailed).Err; got != agent.ErrUnhealthy.Error() {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestRetryWhileEngineUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

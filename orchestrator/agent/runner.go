@@ -38,6 +38,8 @@ type Runner interface {
 	// Wait returns when the container has ended. If the container becomes unhealthy, Wait
 	// returns ErrUnhealthy once. Both errors may have more text.
 	Wait(ctx context.Context, id string) (Exit, error)
+	// Recovered reports whether a container is healthy again. Wait then reports its next failure.
+	Recovered(ctx context.Context, id string) bool
 	// Stop asks the process to end, and kills it after the grace period in the container's
 	// spec, or after seconds unless that is nil. If the container does not run, Stop only releases what was created for its process.
 	Stop(ctx context.Context, id string, seconds *int) error
@@ -136,6 +138,8 @@ type Process struct {
 	Exposed []uint16
 	// HasVolumes says that the image declares volumes.
 	HasVolumes bool
+	// Checked says that the container has a health check.
+	Checked bool
 }
 
 // Exit is the result of a container's process.

@@ -14,17 +14,28 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
-// This file has what a worker does while its task runs: reloads, looks at its data, and the checks for a primary.
+// This file has what a worker does while its task runs: reloads, looks at its data and its health, and the checks for a primary.
 
 // awaitExit is Runner.Wait. Meanwhile it reloads the task when its assignment asks for that.
 func (w *worker) awaitExit(ctx context.Context) (exit Exit, err error) {
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		exit, err = w.agent.cfg.Runner.Wait(ctx, w.container.ID)
+		exit, err = w.agent.cfg.Runner.Wait(waiting, w.container.ID)
 	}()
 	var retry, look <-chan time.Time
 	for attempt, due := 1, true; ; {
+		health, evicted := w.reviewHealth(ctx)
+		if evicted != nil {
+			stop()
+			<-done
+			if err == nil { // it has just ended by itself
+				return exit, nil
+			}
+			return exit, evicted
+		}
 		look = w.keepLooking(ctx)
 		if due {
 			retry = nil
@@ -40,6 +51,8 @@ func (w *worker) awaitExit(ctx context.Context) (exit Exit, err error) {
 		case <-w.assigned:
 		case <-retry:
 		case <-look:
+			due = false
+		case <-health:
 			due = false
 		}
 	}

@@ -98,7 +98,7 @@ func (w *worker) reviewSleep(ctx context.Context) bool {
 		r, err = w.agent.cfg.Runner.Review(ctx, w.container.ID, t.Watch.Volumes)
 	}
 	switch {
-	case err != nil:
+	case err != nil, w.why.Has(reasons.LeftUnhealthy):
 	case len(r.Anonymous) > 0:
 		w.explain(reasons.StaysAwake, fmt.Sprintf("stays awake: sleep would lose the data in %.200s. "+
 			"Mount a named volume there, or a tmpfs if the data is disposable", strings.Join(r.Anonymous, " and ")))
@@ -110,12 +110,12 @@ func (w *worker) reviewSleep(ctx context.Context) bool {
 	return err == nil
 }
 
-// awaitClients lets a task that the load no longer needs finish its requests. Proxies close their idle connections to a drained task.
-// The wait ends early with the service or the machine.
+// awaitClients lets a task that the load no longer needs, or that moves for a better balance, finish its requests. Proxies close their
+// idle connections to a drained task. The wait ends early with the service or the machine.
 func (w *worker) awaitClients(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, elastic.ShrinkWait)
 	defer cancel()
-	for w.assignment().Task.Labels[label.Scale] != "" && !w.target().Gone && !w.agent.stopping.Load() {
+	for (w.assignment().Task.Labels[label.Scale] != "" || w.assignment().Lingers) && !w.target().Gone && !w.agent.stopping.Load() {
 		if !w.agent.cfg.Runner.HasClients(ctx, w.container.ID) || !tick.Sleep(ctx, time.Second) {
 			return
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -153,7 +152,7 @@ func (w *worker) start(ctx context.Context) error {
 	process, err := w.agent.cfg.Runner.Start(ctx, w.container.ID)
 	if errors.Is(err, ErrUnhealthy) && label.InProject(w.assignment().Task.Spec.ContainerSpec) { // it may be in the middle of an import
 		w.noteProcess(process)
-		w.explain(reasons.NeverHealthy, tasklife.NeverHealthy+strings.TrimPrefix(err.Error(), ErrUnhealthy.Error()))
+		w.leaveUnhealthy(err)
 		limited, cancel := w.withTimeLimit(ctx)
 		defer cancel()
 		if process, err = w.agent.cfg.Runner.AwaitHealthy(limited, w.container.ID); err != nil && limited.Err() != nil && ctx.Err() == nil {
@@ -199,7 +198,7 @@ func (w *worker) noteProcess(process Process) {
 	exposed := process.Exposed[:min(len(process.Exposed), protocol.MaxExposed)]
 	w.agent.expose(w.assignment(), exposed)
 	w.setStatus(func(s *swarm.TaskStatus) {
-		w.found.Exposed = exposed
+		w.found.Exposed, w.found.Checked = exposed, process.Checked && w.task.Spared
 		s.ContainerStatus = &swarm.ContainerStatus{ContainerID: w.container.ID, PID: process.PID}
 		s.PortStatus.Ports = protocol.HostPorts(w.task.Endpoint)
 	})
@@ -224,7 +223,13 @@ func (w *worker) wait(ctx context.Context) error {
 	defer cancel()
 	exit, err := w.awaitExit(limited)
 	switch {
+	case errors.Is(err, ErrUnhealthy) && w.assignment().Spared:
+		w.leaveUnhealthy(err)
+		return nil
 	case errors.Is(err, ErrUnhealthy):
+		if w.why.Has(reasons.LeftUnhealthy) && len(w.assignment().Task.NetworksAttachments) > 0 {
+			w.agent.drain(ctx, w.id)
+		}
 		return w.stopFailed(ctx, err)
 	case err != nil && limited.Err() != nil && ctx.Err() == nil:
 		return w.stopFailed(ctx, context.Cause(limited))

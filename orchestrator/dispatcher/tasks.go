@@ -162,7 +162,8 @@ func (s sentTask) same(t *store.Task, svc *store.Service) bool {
 			return false
 		}
 		if !reflect.DeepEqual(s.task.Annotations, t.Annotations) || !reflect.DeepEqual(s.task.Volumes, t.Volumes) || s.task.Fenced != t.Fenced ||
-			render.PendingReload(s.task) != render.PendingReload(t) || s.task.Claim != t.Claim || s.task.OldPorts != t.OldPorts {
+			render.PendingReload(s.task) != render.PendingReload(t) || s.task.Claim != t.Claim || s.task.OldPorts != t.OldPorts ||
+			s.task.Evicted != t.Evicted {
 			return false
 		}
 	}

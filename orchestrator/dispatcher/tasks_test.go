@@ -179,3 +179,21 @@ func TestWriterIsRemovedWithItsService(t *testing.T) {
 		}
 	})
 }
+
+func TestNodeLearnsOfEviction(t *testing.T) {
+	s, service, task := store.New(), &store.Service{}, &store.Task{SpecVersion: 1}
+	service.ID, service.Spec.TaskTemplate.ContainerSpec = "web", &swarm.ContainerSpec{}
+	task.ID, task.ServiceID, task.DesiredState = "t", "web", swarm.TaskStateRunning
+	spec := &store.Spec{ServiceID: "web", Number: 1, Template: service.Spec.TaskTemplate}
+	storetest.Create(t, s, s.Local(), &store.Cluster{Level: store.Capability}, service, spec, task)
+	evicted := *task
+	evicted.Evicted = true
+	if (sentTask{task: task, service: service}).same(&evicted, service) {
+		t.Error("the task is not sent again")
+	}
+	s.View(func(v *store.View) {
+		if !render.Assignment(v, task).Spared || render.Assignment(v, &evicted).Spared {
+			t.Error("want a task spared until it is evicted")
+		}
+	})
+}

@@ -20,8 +20,8 @@ var (
 	UpdateErrors = services.declare("mesh.update.errors", "=rollback",
 		Label{Check: switchOr(ErrorsRollback, "pause", ErrorsWarn), spelling: &spelling{off: ErrorsOff}},
 		"What follows if new tasks fail more requests than old ones: `rollback`, `pause`, `warn` or `off`.")
-	Rebalance = services.declare("mesh.rebalance", "=auto", Label{Check: switchOr("auto"), spelling: &spelling{on: "auto"}},
-		"Moves tasks to emptier nodes.")
+	Rebalance = services.declare("mesh.rebalance", "=auto", Label{Check: switchOr("auto"), spelling: &spelling{on: "auto", off: "off"}},
+		"Moves tasks to emptier nodes. With `off`, replicas do not return to a node that is back either.")
 	After = services.declare("mesh.after", "=db,migrate:completed", Label{Parser: "order"},
 		"A new version waits until these services are `started`, `healthy` (default) or `completed`. `:optional` may follow.")
 	PreStart = services.declare("mesh.pre-start", "=./app migrate", Label{Parser: "order", private: true}, // It may contain a password. The task that runs it has this label with the number of the step.

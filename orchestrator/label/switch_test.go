@@ -13,7 +13,7 @@ func TestAllSwitchesTakeTheSameSpellings(t *testing.T) {
 		Once: {"true", "false"}, Fence: {"true", "false"}, VolumeMove: {"true", "false"}, HTTPStrip: {"true", "false"},
 		HTTPBlock: {"true", "false"}, StableIP: {"true", "false"}, BackupMayShrink: {"true", "false"}, Privileged: {"true", "false"},
 		EngineSocket: {"true", "false"}, HTTPTLS: {"on", "off"}, HTTPCompress: {"on", "off"}, HTTPSticky: {"on", "off"},
-		HTTPTaskVerify: {"on", "off"}, Traefik: {"on", "off"}, Rebalance: {"auto", ""}, UpdateErrors: {"", "off"}, Eject: {"", "off"},
+		HTTPTaskVerify: {"on", "off"}, Traefik: {"on", "off"}, Rebalance: {"auto", "off"}, UpdateErrors: {"", "off"}, Eject: {"", "off"},
 		ACME: {"", "off"}, LogLimit: {DefaultLogLimit, "off"}, Backup: {"@daily", "off"},
 	}
 	looksLikeSwitch := regexp.MustCompile("[=`](true|false|on|off|yes|no)(`|$)")

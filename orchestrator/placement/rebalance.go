@@ -22,3 +22,9 @@ func Rebalances(s *swarm.ServiceSpec) (bool, error) {
 	}
 	return true, nil
 }
+
+// Restarts reports whether a service has replicas that get a successor when they have to leave their node.
+func Restarts(s *swarm.ServiceSpec) bool {
+	p := s.TaskTemplate.RestartPolicy
+	return s.Mode.Replicated != nil && !label.IsOn(s.Labels[label.Once]) && (p == nil || p.Condition != swarm.RestartPolicyConditionNone)
+}

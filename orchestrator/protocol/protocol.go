@@ -221,6 +221,10 @@ type Assignment struct {
 	// Early says that the task is prepared while the one that it replaces may still run. A Standby has no addresses, and never starts.
 	Early   bool `json:",omitempty"`
 	Standby bool `json:",omitempty"`
+	// Spared says that a running task whose health check fails is only reported. The leader withdraws that when its turn has come.
+	Spared bool `json:",omitempty"`
+	// Lingers says that the task only moves for a better balance, and so waits for its clients before it stops.
+	Lingers bool `json:",omitempty"`
 	// LogLimit is the size of the task's log in bytes if neither its spec nor the engine limits that, or zero.
 	LogLimit int64 `json:",omitempty"`
 	// LimitsSocket says that a read-only mount of the engine's socket gives only the right to read.
@@ -245,7 +249,7 @@ type Claim struct {
 // EndpointState is the state of an endpoint for load balancing.
 type EndpointState string
 
-// An endpoint passes through these states in this order.
+// An endpoint passes through these states in this order, except that one which drains may serve again.
 const (
 	// EndpointStarting means that the task has its addresses, but gets no connections yet.
 	EndpointStarting EndpointState = "starting"
@@ -390,6 +394,8 @@ type StatusUpdate struct {
 	Reason *reasons.Task `json:",omitempty"`
 	// Exposed are the TCP ports that the container's image names, the lowest first, at most MaxExposed. It is set once the task runs.
 	Exposed []uint16 `json:",omitempty"`
+	// Checked says that the container has a health check. It is set once a task that is Spared runs.
+	Checked bool `json:",omitempty"`
 	// Marks are those of the volumes that the task writes to, unless its assignment has them. They are set once it starts.
 	Marks mark.Set `json:",omitempty"`
 	// Kept has the marks of the kept volumes that the node has found to have data.

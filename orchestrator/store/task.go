@@ -39,10 +39,17 @@ type Task struct {
 	// limits the attempts, and are reset when SpecVersion changes.
 	Restarts    uint64      `json:",omitempty"`
 	RestartedAt []time.Time `json:",omitempty"`
+	// Failures counts the tasks of the slot that have failed in a row before this one, soon after their start.
+	Failures uint8 `json:",omitempty"`
+	// Checked is set if the container has a health check.
+	Checked bool `json:",omitempty"`
+	// Ejected is set while a running task gets no connections, because its health check fails. Evicted lets its node end it for that.
+	Ejected, Evicted bool `json:",omitempty"`
 
 	// The fields from here to Resumes record how one task replaces another. tasklife.Phase says what they mean together.
 
 	MovesTo    string    `json:",omitempty"` // an emptier node that has room for the task
+	Displaced  bool      `json:",omitempty"` // a pinned slot needs its room
 	Stranded   bool      `json:",omitempty"` // its node went down after it had started
 	Reachable  bool      `json:",omitempty"` // it is stranded, but keeps its traffic: see Node.Responds
 	Returned   time.Time `json:",omitzero"`  // when the leader noticed that this node is back

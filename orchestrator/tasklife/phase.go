@@ -32,7 +32,7 @@ const (
 	Standby
 	// AheadOfData is a successor on the node to which an operation brings its volumes. It has never run.
 	AheadOfData
-	// Rebalancing is replaced because another node has fewer tasks.
+	// Rebalancing is replaced because another node has fewer tasks, or a pinned slot needs its room.
 	Rebalancing
 	// Held was stopped for an operation on its volumes.
 	Held
@@ -54,7 +54,7 @@ func PhaseOf(t *store.Task) Phase {
 	p := when(t.Replaces != "" && t.DesiredState == swarm.TaskStateReady, Waiting) |
 		when(t.Standby, Standby) |
 		when(t.AheadOf != "", AheadOfData) |
-		when(t.MovesTo != "", Rebalancing) |
+		when(t.MovesTo != "" || t.Displaced, Rebalancing) |
 		when(t.HeldBy != "", Held)
 	switch {
 	case !t.Stranded:

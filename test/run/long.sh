@@ -60,6 +60,7 @@ step_simulations() {
 		-sim.seeds "$(size 2 50)" -linear.seeds "$(size 10 500)" -operator.seeds "$(size 5 200)"
 	tests ./meshd -run TestManagersUnderFaults -sim.seed 100 -managers.seeds "$(size 10 100)"
 	tests ./meshd -run TestNothingCrossesStacks
+	tests ./orchestrator/leader -run TestPlacementAfterOutages
 	tests ./overlay/floating/elect -elect.seeds "$(size 5 100)"
 }
 # no client loses or splits data with default settings, for 100 seeds

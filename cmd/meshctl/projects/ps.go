@@ -93,7 +93,7 @@ func health(t swarm.Task) (state, text string) {
 	check := t.Spec.ContainerSpec.Healthcheck
 	checked, starts := check != nil && !slices.Equal(check.Test, []string{"NONE"}), t.Status.State == swarm.TaskStateStarting
 	switch {
-	case reasons.TaskFromText(t.Status).Has(reasons.NeverHealthy):
+	case reasons.TaskFromText(t.Status).Has(reasons.LeftUnhealthy):
 		return "unhealthy", " (unhealthy)"
 	case starts && checked:
 		return "starting", " (health: starting)"
@@ -133,7 +133,7 @@ func (s Stack) rowOf(service swarm.Service, t swarm.Task) *row {
 	default:
 		r.State, r.Status = "created", "Starting"
 	}
-	if t.Status.Err != "" && !reasons.TaskFromText(t.Status).Has(reasons.Harmless|reasons.NeverHealthy) && (r.ExitCode <= 0 || neverRan) {
+	if t.Status.Err != "" && !reasons.TaskFromText(t.Status).Has(reasons.Harmless|reasons.LeftUnhealthy) && (r.ExitCode <= 0 || neverRan) {
 		r.Status += ": " + t.Status.Err
 	}
 	if (r.State == "running" || r.State == report.Sleeping) && isReplica(t) {

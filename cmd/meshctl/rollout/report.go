@@ -46,7 +46,7 @@ func (w Waiter) report(ctx context.Context, s *watch, reason string) error {
 	if w.Refused != nil {
 		text += w.Refused(ctx, s.Task.ID)
 	}
-	if reasons.TaskFromText(s.Task.Status).Has(reasons.NeverHealthy) {
+	if reasons.TaskFromText(s.Task.Status).Has(reasons.LeftUnhealthy) {
 		return UnhealthyError{errors.New(text), s.Name}
 	}
 	return errors.New(text)

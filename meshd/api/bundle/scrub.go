@@ -19,7 +19,7 @@ import (
 
 var (
 	// quotedOutput matches a message from the point where it quotes what a task has printed.
-	quotedOutput = regexp.MustCompile(`(?s)(` + regexp.QuoteMeta(agent.ErrUnhealthy.Error()) + `|` + tasklife.NeverHealthy + `|` +
+	quotedOutput = regexp.MustCompile(`(?s)(` + regexp.QuoteMeta(agent.ErrUnhealthy.Error()) + `|` + tasklife.LeftUnhealthy + `|` +
 		regexp.QuoteMeta(label.BackupBefore) + `|\boutput)(: exit code \d+)?[:,] .*`)
 	// quotedCommand matches a whole command that the runtime has taken for the name of a program.
 	quotedCommand = regexp.MustCompile(`(?s)(exec: \\*"[^\s"\\=]*)([\s=]|\\+[nt]).*`)

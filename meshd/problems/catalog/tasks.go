@@ -23,7 +23,7 @@ const (
 	// MountFull means that the disk under a volume or bind mount of a task is full.
 	// Remedy: Make room on that disk, or enlarge it.
 	MountFull = string(store.MountFull)
-	// Unhealthy means that tasks of a service were stopped because their health check fails.
+	// Unhealthy means that the health check of tasks of a service fails. They are replaced one at a time.
 	// Remedy: Check the command of the health check and the logs. If the program starts slowly, raise `start_period`.
 	Unhealthy = "unhealthy"
 	// Unschedulable means that no node can run a task, because of its constraints, reservations, ports or platform.
@@ -32,6 +32,9 @@ const (
 	// TaskWaits means that a task has waited unusually long to start, for example for its image, its health check or an old container.
 	// Remedy: The problem says what the task waits for. `journalctl -u meshd -u docker` on the node has the details.
 	TaskWaits = "task_waits"
+	// TaskUnstopped means that a task still runs after its grace period, for example because its log driver blocks.
+	// Remedy: Let the log collector read again. Otherwise read `journalctl -u meshd -u docker` on the node.
+	TaskUnstopped = "task_unstopped"
 	// WaitsForVolume means that a task cannot start because the node with its volume is unavailable, or the data is missing.
 	// Remedy: Bring the node back, or restore a backup. `meshctl volume release` starts the task without the data.
 	WaitsForVolume = "waits_for_volume"

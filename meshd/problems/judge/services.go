@@ -81,7 +81,8 @@ func (sc *serviceCase) judge() {
 	update := sc.stoppedUpdate()
 	var f *Finding
 	for _, found := range []*Finding{
-		sc.unclearPrimary(), sc.inAnySlot(sc.acuteLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.crashLoop),
+		sc.unclearPrimary(), sc.unstopped(), sc.ailing(),
+		sc.inAnySlot(sc.acuteLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.crashLoop),
 		sc.inAnySlot(sc.emptySlot), sc.inAnySlot(sc.killedForMemory), update,
 		sc.inAnySlot(sc.lateWake), sc.stuckHook(), sc.runsNowhere(), sc.uncreated(), sc.worseVersion(), sc.overdueJob(),
 	} {

@@ -150,7 +150,7 @@ func (sc *serviceCase) stuckOnNode(s *slot) *Finding {
 	case t.Why().Has(reasons.SecondServer):
 		advice = waitingServerAdvice(sc.View, sc.service)
 	case tasklife.Unhealthy(t):
-		reason = agent.ErrUnhealthy.Error() + strings.TrimPrefix(reason, tasklife.NeverHealthy)
+		reason = agent.ErrUnhealthy.Error() + strings.TrimPrefix(reason, tasklife.LeftUnhealthy)
 		advice = fmt.Sprintf("it keeps running, and serves if no other task can. Wait if it imports data, or correct the check; see `meshctl service logs %s`", sc.service.Spec.Name)
 	case reason != "":
 		if t.Why().Has(reasons.PullRetried) {

@@ -53,6 +53,7 @@ type fakeContainer struct {
 	writable  []string // volumes and directories
 	exit      agent.Exit
 	unhealthy bool
+	recovered bool
 	changed   chan struct{}
 }
 
@@ -127,7 +128,19 @@ func (e *Engine) Exit(taskID string, exit agent.Exit) {
 
 // Unhealthy makes the health check of a task fail.
 func (e *Engine) Unhealthy(taskID string) {
-	e.change(taskID, func(c *fakeContainer) { c.unhealthy = true })
+	e.change(taskID, func(c *fakeContainer) { c.unhealthy, c.recovered = true, false })
+}
+
+// Recover makes it pass again.
+func (e *Engine) Recover(taskID string) {
+	e.change(taskID, func(c *fakeContainer) { c.recovered = true })
+}
+
+// Recovered implements agent.Runner.
+func (e *Engine) Recovered(_ context.Context, id string) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.containers[id] != nil && e.containers[id].recovered
 }
 
 // State returns the state of a task's container.

@@ -34,6 +34,16 @@ func healthOf(c *container.Config, s *container.State) container.HealthStatus {
 	return s.Health.Status
 }
 
+// Recovered implements agent.Runner.
+func (r *Runner) Recovered(ctx context.Context, id string) bool {
+	config, state, err := r.inspectContainer(ctx, id)
+	if err != nil || !state.Running || healthOf(config, state) != container.Healthy {
+		return false
+	}
+	r.hub.watch(id, true).set(func(w *watch) { w.reported, w.inspect = false, true })
+	return true
+}
+
 // unhealthy returns ErrUnhealthy with the exit code and the output of the last check that failed. state may be nil.
 func unhealthy(state *container.State) error {
 	if state == nil || state.Health == nil {

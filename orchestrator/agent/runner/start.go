@@ -94,6 +94,7 @@ func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event
 	}
 	process = agent.Process{PID: state.Pid, Exposed: slices.Sorted(maps.Keys(netns.TCPPorts(config)))}
 	process.HasVolumes = config != nil && len(config.Volumes) > 0
+	process.Checked = healthOf(config, state) != container.NoHealthcheck
 	switch healthOf(config, state) {
 	case container.Unhealthy:
 		w.reportUnhealthy()

@@ -16,7 +16,8 @@ import (
 // is none.
 func (o Observation) badStart() (*swarm.Task, string) {
 	rollsBack := o.updating() && o.config().FailureAction == swarm.UpdateFailureActionRollback
-	if t := find(o.Current, func(t swarm.Task) bool { return wanted(t) && o.has(t, reasons.NeverHealthy) }); t != nil && !rollsBack {
+	neverHealthy := func(t swarm.Task) bool { return wanted(t) && !runs(t) && o.has(t, reasons.LeftUnhealthy) }
+	if t := find(o.Current, neverHealthy); t != nil && !rollsBack {
 		return t, o.name(*t) + " is " + t.Status.Err
 	}
 	if t := find(o.Current, o.failedFirst); t != nil && o.maySkipSetup() && !o.completes() && !rollsBack {

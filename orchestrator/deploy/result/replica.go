@@ -63,7 +63,7 @@ const (
 	monitored        // runs, but not for long enough
 	working          // is a task of a job and runs, or waits for a copy of its volume
 	starting         // has a node
-	blocked          // has no node, or no task that could start
+	blocked          // has no node, no task that could start, or an unhealthy one
 	restarting       // starts again after a failure
 	looping          // fails again and again
 	exhausted        // has failed, and the restart policy allows no further attempt
@@ -80,6 +80,8 @@ func (r replica) phase(o Observation) phase {
 		return looping
 	case r.why.Has(reasons.Sleeping):
 		return sleeping
+	case runs(t) && r.why.Has(reasons.LeftUnhealthy):
+		return blocked
 	case runs(t) && o.completes(), wanted(t) && r.why.Has(reasons.AwaitsVolume):
 		return working
 	case runs(t) && max(o.Now.Sub(r.since), o.Service.UpdatedAt.Sub(t.UpdatedAt)) >= o.config().Monitor: // by either clock

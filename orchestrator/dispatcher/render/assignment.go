@@ -21,6 +21,7 @@ import (
 func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	out := protocol.Assignment{Task: v.JoinTask(t), Beside: t.Beside, WayOut: t.WayOut, Fenced: t.Fenced, Standby: tasklife.In(t, tasklife.Standby)}
 	out.Early, out.Claim, out.OldPorts = tasklife.In(t, tasklife.Standby|tasklife.Waiting), t.Claim, t.OldPorts
+	out.Lingers = t.MovesTo != "" && !t.Displaced && placement.Open(v.Node(t.NodeID))
 	for i, a := range out.Task.NetworksAttachments {
 		out.Task.NetworksAttachments[i].Network = networkReference(a.Network)
 	}
@@ -62,6 +63,7 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 		out.LogLimit, out.LimitsSocket = label.LogBytes(c.LogLimit()), c.ClosedByDefault && placement.ReadsSocket(container)
 	}
 	out.Reload = PendingReload(t)
+	out.Spared = v.Level() >= store.Capability && !t.Evicted && !t.Hook() && t.JobIteration == nil
 	out.Volumes = volumes.Assigned(v, t)
 	return out
 }

@@ -27,6 +27,8 @@ func EndpointState(t *store.Task) protocol.EndpointState {
 	}
 	running := tasklife.Serves(t) && !t.Hook() // a hook never gets connections
 	switch {
+	case t.Ejected:
+		return protocol.EndpointDraining
 	case !tasklife.Wanted(t) && !tasklife.KeepsTraffic(t):
 		if running {
 			return protocol.EndpointDraining

@@ -11,6 +11,10 @@
 // running task may take its place (successor.go). If a drain or a constraint excludes the node with the volumes,
 // the scheduler chooses another (destination.go) and creates the operation that moves them (moves.go).
 //
+// A slot that can run on only one node keeps its reservation there (pins.go), and may displace other tasks
+// (displace.go). Of the other waiting tasks, first replicas go first (priority.go). After a node has rejected
+// a task, the next attempt goes elsewhere (rejections.go).
+//
 // If no node qualifies, the task stays pending, and its status lists how many nodes
 // failed which filter. The scheduler retries it when a node changes or a resource is
 // released. Tasks of global services are created for a node, and the filters only

@@ -29,7 +29,9 @@ func Explain(v *store.View, t *store.Task) []Verdict {
 	l.Reset(v)
 	l.forget(t.ID)
 	l.notePolicies(v, t)
+	l.holdRoom(v)
 	req := l.requirements(versionOf(t))
+	req.pin = l.pins[t.ID]
 	home := homeOf(v, volumes.NewLocator(v), t)
 	var out []Verdict
 	for _, n := range slices.SortedFunc(maps.Values(l.nodes), func(a, b *node) int {
@@ -116,10 +118,10 @@ func unavailable(n *store.Node) string {
 func (req *requirements) missingResources(n *node) []string {
 	have, want := n.Description.Resources, req.reservation
 	var out []string
-	if free := have.NanoCPUs - n.cpus; want.NanoCPUs > free && want.NanoCPUs > 0 {
+	if free := req.roomOn(n).cpus; want.NanoCPUs > free && want.NanoCPUs > 0 {
 		out = append(out, fmt.Sprintf("needs %g CPUs, but only %g of %g are unreserved", cpus(want.NanoCPUs), cpus(free), cpus(have.NanoCPUs)))
 	}
-	if free := have.MemoryBytes - n.memory; want.MemoryBytes > free && want.MemoryBytes > 0 {
+	if free := req.roomOn(n).memory; want.MemoryBytes > free && want.MemoryBytes > 0 {
 		out = append(out, fmt.Sprintf("needs %s of memory, but only %s of %s is unreserved",
 			size(want.MemoryBytes), size(free), size(have.MemoryBytes)))
 	}

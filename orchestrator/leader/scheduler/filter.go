@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/internal/phrase"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 )
 
@@ -38,6 +39,18 @@ type requirements struct {
 	barred map[string]string
 	// resumes lets a task continue the work of another, whatever the node's availability, labels and free space.
 	resumes bool
+	// inProject is set for the tasks of a Compose project.
+	inProject bool
+	// pin is set for the task of a pinned slot.
+	pin *pin
+}
+
+// roomOn returns how much a task may reserve on a node.
+func (req *requirements) roomOn(n *node) amount {
+	if p := req.pin; p != nil && p.node == n {
+		return n.unused().plus(p.soft)
+	}
+	return n.unused().minus(n.held)
 }
 
 func (req *requirements) serviceName(service string) string { return req.services[service].name }
@@ -45,12 +58,9 @@ func (req *requirements) serviceName(service string) string { return req.service
 // requirementsOf returns the requirements of a template. ports are the host-mode ports of
 // its service.
 func requirementsOf(v version, template *swarm.TaskSpec, ports []swarm.PortConfig) requirements {
-	req := requirements{version: v, ports: ports}
+	req := requirements{version: v, ports: ports, reservation: reservedBy(template), inProject: label.InProject(template.ContainerSpec)}
 	req.rules, req.constraintErr = placement.RulesOf(template)
 	req.rulesKey = fmt.Sprint(req.rules)
-	if r := template.Resources; r != nil && r.Reservations != nil {
-		req.reservation = *r.Reservations
-	}
 	if p := template.Placement; p != nil {
 		req.maxReplicas = p.MaxReplicas
 		for _, pref := range p.Preferences {
@@ -114,14 +124,10 @@ func hasPlugins(n *node, req *requirements) bool {
 }
 
 func hasResources(n *node, req *requirements) bool {
-	have, want := n.Description.Resources, req.reservation
-	if want.NanoCPUs > 0 && have.NanoCPUs-n.cpus < want.NanoCPUs {
+	if !req.roomOn(n).covers(amountOf(req.reservation)) {
 		return false
 	}
-	if want.MemoryBytes > 0 && have.MemoryBytes-n.memory < want.MemoryBytes {
-		return false
-	}
-	_, ok := n.pickGenerics(want.GenericResources)
+	_, ok := n.pickGenerics(req.reservation.GenericResources)
 	return ok
 }
 

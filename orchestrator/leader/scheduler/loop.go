@@ -43,6 +43,12 @@ type Loop struct {
 	pending       map[string]*store.Task
 	queue         []string
 	unschedulable map[string]*store.Task
+	// priorities holds those of the pending tasks that go before others.
+	priorities map[string]priority
+	// unplaced holds the services with a task that lacks its reservation, and pins those tasks for which a node holds room.
+	unplaced   map[string]bool
+	pins       map[string]*pin
+	rejections rejections
 	// homes holds where the data of the tasks in the current batch is, by task ID.
 	homes map[string]home
 	// founders holds the service of each company that has got a node in the current batch.
@@ -56,9 +62,7 @@ type Loop struct {
 	retryUnschedulable bool
 	// retryAt is the earliest time of the next retry.
 	retryAt time.Time
-	// rebalanceAt holds the time of the next check for each service that asks for
-	// rebalancing, or zero if none is due.
-	rebalanceAt map[string]time.Time
+	balance balance
 }
 
 // assignment records the node of a task and what the task uses there.
@@ -85,7 +89,8 @@ func (l *Loop) Reset(v *store.View) {
 	l.specs, l.reservations = make(map[version]*store.Spec, len(services)), make(map[version]*reservation, len(services))
 	l.services, l.grants = make(map[string]publishedPorts, len(services)), v.Stacks()
 	l.pending, l.unschedulable, l.queue = map[string]*store.Task{}, map[string]*store.Task{}, nil
-	l.rebalanceAt, l.batchSize = map[string]time.Time{}, control.MaxBatch
+	l.priorities, l.unplaced, l.pins, l.rejections = map[string]priority{}, map[string]bool{}, map[string]*pin{}, rejections{}
+	l.balance, l.batchSize = newBalance(), control.MaxBatch
 	l.underPolicy = map[version]bool{}
 	if c := v.Cluster(); c != nil {
 		l.defaultLog = c.Spec.TaskDefaults.LogDriver
@@ -104,6 +109,8 @@ func (l *Loop) Reset(v *store.View) {
 			l.specs[versionOf(t)] = spec // needed for tasks of removed services, too
 		}
 		l.observeTask(nil, t)
+		l.observeUnplaced(t)
+		l.balance.observeTask(t, false)
 	}
 	for _, t := range tasks {
 		l.observeSuccessor(t, false)
@@ -139,31 +146,30 @@ func (l *Loop) Observe(e store.Event) {
 			delete(l.specs, v)
 			delete(l.underPolicy, v)
 			delete(l.reservations, v)
+			delete(l.rejections, v)
 			l.indexes.forget(v)
 		}
 	case *store.Service:
 		l.retryUnderPolicy()
 		if l.observeService(o); gone {
 			delete(l.services, o.ID)
-			delete(l.rebalanceAt, o.ID)
+			l.balance.forget(o.ID)
 		}
 	case *store.Task:
-		l.scheduleRebalance(o.ServiceID)
+		l.balance.observeTask(o, gone)
 		l.observeSuccessor(o, gone)
-		if gone {
+		if old, _ := e.Old.(*store.Task); gone {
 			l.forget(o.ID)
-			return
+		} else {
+			l.observeTask(old, o)
 		}
-		old, _ := e.Old.(*store.Task)
-		l.observeTask(old, o)
+		l.observeUnplaced(o)
 	}
 }
 
 func (l *Loop) observeNode(o *store.Node, gone bool) {
 	l.retryUnschedulable = true
-	for id := range l.rebalanceAt {
-		l.scheduleRebalance(id)
-	}
+	l.balance.nodesChanged = true
 	n := l.nodes[o.ID]
 	switch {
 	case n == nil:
@@ -180,7 +186,7 @@ func (l *Loop) observeNode(o *store.Node, gone bool) {
 
 func (l *Loop) observeService(s *store.Service) {
 	l.services[s.ID] = publishedPortsOf(s)
-	l.observeRebalance(s)
+	l.balance.observeService(s)
 	l.retryUnschedulable = l.retryUnschedulable || volumes.Has(s) // its label or its replicas decide where they belong
 }
 
@@ -189,6 +195,12 @@ func (l *Loop) observeTask(old, t *store.Task) {
 		if n := l.nodes[t.NodeID]; n != nil {
 			n.recordFailure(versionOf(t), t.UpdatedAt)
 		}
+	}
+	if old != nil && old.MovesTo != t.MovesTo && l.nodes[old.MovesTo] != nil { // the move was given up
+		l.nodes[old.MovesTo].recordFailure(versionOf(t), t.UpdatedAt)
+	}
+	if old == nil || old.Status.State != t.Status.State {
+		l.rejections.observe(t)
 	}
 	if isPending(t) {
 		if waiting := l.unschedulable[t.ID]; waiting != nil {
@@ -234,9 +246,7 @@ func (l *Loop) reservationOf(v version) *reservation {
 	if spec == nil {
 		return s
 	}
-	if r := spec.Template.Resources; r != nil && r.Reservations != nil {
-		s.cpus, s.memory = r.Reservations.NanoCPUs, r.Reservations.MemoryBytes
-	}
+	s.amount = amountOf(reservedBy(&spec.Template))
 	l.reservations[v] = s
 	return s
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -25,9 +26,32 @@ type version struct {
 // reservation is what each task of a version reserves on its node.
 type reservation struct {
 	version version
-	cpus    int64
-	memory  int64
+	amount
 }
+
+// amount is a quantity of processors and memory.
+type amount struct{ cpus, memory int64 }
+
+func (a amount) plus(b amount) amount  { return amount{a.cpus + b.cpus, a.memory + b.memory} }
+func (a amount) minus(b amount) amount { return amount{a.cpus - b.cpus, a.memory - b.memory} }
+
+// covers reports whether a is enough for a reservation. a is negative on a node that is overbooked.
+func (a amount) covers(want amount) bool {
+	return (want.cpus <= 0 || a.cpus >= want.cpus) && (want.memory <= 0 || a.memory >= want.memory)
+}
+
+// reservedBy returns what the tasks of a template reserve. Compose ignores reserved processors, so a project reserves none.
+func reservedBy(template *swarm.TaskSpec) (r swarm.Resources) {
+	if given := template.Resources; given != nil && given.Reservations != nil {
+		r = *given.Reservations
+	}
+	if label.InProject(template.ContainerSpec) {
+		r.NanoCPUs = 0
+	}
+	return r
+}
+
+func amountOf(r swarm.Resources) amount { return amount{r.NanoCPUs, r.MemoryBytes} }
 
 // usage is what a task uses on its node.
 type usage struct {
@@ -61,9 +85,10 @@ type node struct {
 	byService map[string]int
 	// replaced counts the active tasks with a successor by service. They are in neither of the counts above.
 	replaced map[string]int
-	cpus     int64
-	memory   int64
-	ports    map[hostPort]int
+	amount
+	// held is kept for pinned slots whose tasks do not have it now.
+	held  amount
+	ports map[hostPort]int
 	// exclusive holds the tasks with exclusive resources, by ID. It and failures are nil on
 	// most nodes.
 	exclusive map[string]usage
@@ -73,6 +98,9 @@ type node struct {
 func newNode(n *store.Node) *node {
 	return &node{Node: n, byService: map[string]int{}, replaced: map[string]int{}}
 }
+
+// unused returns what no task on the node has reserved.
+func (n *node) unused() amount { return amountOf(n.Description.Resources).minus(n.amount) }
 
 // add counts a task on the node if sign is 1, and removes it if sign is -1.
 func (n *node) add(id string, u usage, sign int) {
@@ -116,14 +144,17 @@ func (n *node) recordFailure(v version, at time.Time) {
 // recentFailures returns the number of recent failures, or zero while there are fewer than
 // maxFailures.
 func (n *node) recentFailures(v version, now time.Time) int {
-	count := 0
+	if count := n.failuresSince(v, now.Add(-failureWindow)); count >= maxFailures {
+		return count
+	}
+	return 0
+}
+
+func (n *node) failuresSince(v version, since time.Time) (count int) {
 	for _, at := range n.failures[v] {
-		if now.Sub(at) <= failureWindow {
+		if !at.Before(since) {
 			count++
 		}
-	}
-	if count < maxFailures {
-		return 0
 	}
 	return count
 }

@@ -27,6 +27,12 @@ type group struct {
 	reason       string   // why no further node qualifies
 }
 
+// with returns a group for one task that has other requirements.
+func (g *group) with(req *requirements) *group {
+	g.ranking = nil // it is valid only as long as it makes all picks
+	return &group{requirements: req, index: g.index, now: g.now}
+}
+
 // place selects nodes for the tasks and counts the tasks there.
 func (l *Loop) place(tasks []*store.Task, now time.Time) []result {
 	results := make([]result, 0, len(tasks))
@@ -68,7 +74,32 @@ func (l *Loop) hostPortsOf(v version) []swarm.PortConfig {
 	return l.services[v.service].host
 }
 
+// placeOne gives a task the room that is held for it. As under Compose, reserved memory does not keep the task of a project from running
+// if only one node could ever take it.
 func (l *Loop) placeOne(t *store.Task, g *group) result {
+	if p := l.pins[t.ID]; p != nil && !p.brief {
+		req := *g.requirements
+		req.pin = p
+		r := l.placeByData(t, g.with(&req))
+		if r.node != "" {
+			p.node.held = p.node.held.minus(p.held)
+			delete(l.pins, t.ID)
+		}
+		return r
+	}
+	r := l.placeByData(t, g)
+	if r.reason == "" || !g.inProject || g.reservation.MemoryBytes == 0 {
+		return r
+	}
+	if t.NodeID == "" && !l.homes[t.ID].Required && l.onlyNodeFor(g.rules) == nil {
+		return r
+	}
+	req := *g.requirements
+	req.reservation.MemoryBytes = 0
+	return l.placeByData(t, g.with(&req))
+}
+
+func (l *Loop) placeByData(t *store.Task, g *group) result {
 	switch h, hasData := l.homes[t.ID]; {
 	case h.company != nil:
 		return l.placeInCompany(t, g, h)
@@ -85,6 +116,9 @@ func (l *Loop) placeAnywhere(t *store.Task, g *group) result {
 		return l.assign(t, n, g)
 	}
 	if t.NodeID == "" {
+		if r, placed := l.placeElsewhere(t, g); placed {
+			return r
+		}
 		return l.chooseNode(t, g)
 	}
 	n, reason := l.boundNode(t.NodeID, g.requirements) // a task of a global service, or one that is ahead of its data

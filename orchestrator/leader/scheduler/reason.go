@@ -72,10 +72,10 @@ func shortList(names []string) string {
 func explainResources(failed []*node, req *requirements) string {
 	want, short := req.reservation, map[string]bool{}
 	for _, n := range failed {
-		if want.NanoCPUs > 0 && n.Description.Resources.NanoCPUs-n.cpus < want.NanoCPUs {
+		if want.NanoCPUs > 0 && req.roomOn(n).cpus < want.NanoCPUs {
 			short[fmt.Sprintf("%g CPUs", cpus(want.NanoCPUs))] = true
 		}
-		if want.MemoryBytes > 0 && n.Description.Resources.MemoryBytes-n.memory < want.MemoryBytes {
+		if want.MemoryBytes > 0 && req.roomOn(n).memory < want.MemoryBytes {
 			short[size(want.MemoryBytes)+" of memory"] = true
 		}
 		for _, w := range want.GenericResources {

@@ -194,3 +194,73 @@ func TestRebalanceFollowsPreferences(t *testing.T) {
 		cl.expectSpread("web", map[string]int{"n1": 3, "n2": 3, "n3": 2, "n4": 2, "n5": 2})
 	})
 }
+
+func TestReplicasReturnByDefault(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*store.Service, *store.Task)
+		moves  int
+	}{
+		"stateless":       {func(*store.Service, *store.Task) {}, 1},
+		"no health check": {func(_ *store.Service, t *store.Task) { t.Checked = false }, 0},
+		"no port":         {func(s *store.Service, _ *store.Task) { s.Spec.EndpointSpec = nil }, 0},
+		"data":            {func(s *store.Service, _ *store.Task) { s.Data.Kept = []string{"x"} }, 0},
+		"kept container":  {func(_ *store.Service, t *store.Task) { t.Inherits = "earlier" }, 0},
+		"off":             {func(s *store.Service, _ *store.Task) { s.Spec.Labels = map[string]string{label.Rebalance: "off"} }, 0},
+	} {
+		runCluster(t, func(cl *testCluster) {
+			cl.nodes(1, 1, nil)
+			cl.service("web", func(s *swarm.ServiceSpec) {
+				s.Mode.Replicated, s.TaskTemplate.ContainerSpec = &swarm.ReplicatedService{Replicas: new(uint64(6))}, &swarm.ContainerSpec{}
+				s.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80}}}
+			})
+			cl.tasks("web", 1, 6)
+			cl.runTasks()
+			cl.do(func(tx *store.Tx) {
+				s := *tx.Service("web")
+				s.Data.Guarded = true
+				for _, old := range tx.Tasks() {
+					task := *old
+					task.Checked = true
+					c.change(&s, &task)
+					tx.Update(&task)
+				}
+				tx.Update(&s)
+			})
+			cl.nodes(2, 2, nil)
+			if cl.advance(stableTime - time.Second); len(cl.moving()) > 0 {
+				t.Errorf("%s: a task moves to a node that has just come", name)
+			}
+			if moves := cl.completeMoves("web"); moves != c.moves {
+				t.Errorf("%s: %d tasks moved, want %d", name, moves, c.moves)
+			}
+		})
+	}
+}
+
+func TestSingleReplicasMoveOneAtATime(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.nodes(1, 1, nil)
+		for _, id := range []string{"a", "b", "c", "d", "e"} {
+			cl.service(id, func(s *swarm.ServiceSpec) {
+				rebalanced(s)
+				s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(1))}
+				s.UpdateConfig = &swarm.UpdateConfig{Order: swarm.UpdateOrderStartFirst}
+			})
+			cl.tasks(id, 1, 1)
+		}
+		cl.runTasks()
+		cl.nodes(2, 2, nil)
+		for _, want := range []int{1, 1, 0} {
+			cl.advance(time.Minute)
+			moving := cl.moving()
+			if len(moving) != want {
+				t.Fatalf("%d tasks move, want %d", len(moving), want)
+			}
+			for _, old := range moving {
+				cl.tasks(old.ServiceID, 2, 2)
+				cl.change(old.ID, func(t *store.Task) { t.DesiredState, t.Status.State = swarm.TaskStateShutdown, swarm.TaskStateShutdown })
+				cl.runTasks()
+			}
+		}
+	})
+}

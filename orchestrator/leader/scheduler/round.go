@@ -37,10 +37,19 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 		l.retryUnschedulable = false
 	}
 	total := max(len(l.queue), 1)
+	if len(l.queue) > 0 || len(l.pins) > 0 {
+		l.cfg.Store.View(func(v *store.View) {
+			l.holdRoom(v)
+			l.prioritize(v)
+		})
+	}
 	for len(l.queue) > 0 {
 		if err := l.batch(ctx); err != nil {
 			return time.Time{}, err
 		}
+	}
+	if err := l.displace(ctx); err != nil {
+		return time.Time{}, err
 	}
 	if took := time.Since(began) * time.Duration(waiting) / time.Duration(total); took > shortRetry {
 		l.retryAt = time.Now().Add(retryPause * took)
@@ -80,7 +89,7 @@ func (l *Loop) batch(ctx context.Context) error {
 		}
 		taken++
 	}
-	slices.SortFunc(tasks, byVersion)
+	slices.SortFunc(tasks, l.byPriority)
 	now := time.Now().UTC()
 	l.cfg.Store.View(func(v *store.View) {
 		l.homes, l.founders = homesOf(v, tasks), map[*volumes.Company]string{}

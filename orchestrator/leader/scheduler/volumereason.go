@@ -30,6 +30,12 @@ func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 	if h.clone != "" {
 		otherwise = "start with the copy on node " + h.clone + ", which may be OLD: meshctl volume release " + c.Name
 	}
+	if n != nil && placement.Open(n.Node) && req.rules.Allow(n.Node) && !hasResources(n, req) {
+		if req.pin != nil {
+			return fmt.Sprintf("%s%s to have room on node %s: other tasks are leaving it", tasklife.AwaitsVolume, c.Name, c.Hostname)
+		}
+		otherwise = "reserve less"
+	}
 	if h.guest && n != nil && up(n.Node) { // a release would take the data from its owner
 		otherwise = "give this service a separate copy with the label " + label.Volume + "=" + volumes.Anywhere
 	}

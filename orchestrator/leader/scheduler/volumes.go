@@ -151,7 +151,9 @@ func (l *Loop) placeAtHome(t *store.Task, g *group, h home) result {
 	g.ranking = nil // it is valid only as long as it makes all picks
 	req, barred := *g.requirements, h.barred[t.NodeID]
 	req.barred = h.barred
-	near := slices.DeleteFunc(slices.Clone(h.Near), func(id string) bool { return h.Missing(id) != nil })
+	near := slices.DeleteFunc(slices.Clone(h.Near), func(id string) bool {
+		return h.Missing(id) != nil || slices.Contains(l.rejections.of(t), id)
+	})
 	for _, id := range slices.Concat([]string{h.resumesOn}, near, h.Nodes) {
 		req.resumes, barred = id == h.resumesOn, cmp.Or(barred, h.barred[id])
 		if n := l.nodes[id]; n != nil && req.fits(n) {
@@ -169,7 +171,7 @@ func (l *Loop) placeAtHome(t *store.Task, g *group, h home) result {
 	case h.Required || h.clearing:
 		return result{task: t, reason: l.explainHome(h, &req, g.now)}
 	}
-	r := l.placeAnywhere(t, &group{requirements: &req, index: g.index, now: g.now})
+	r := l.placeAnywhere(t, g.with(&req))
 	if r.reason != "" {
 		r.reason = cmp.Or(h.awaits, r.reason)
 	} else if len(h.Volumes) > 0 {

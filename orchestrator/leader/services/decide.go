@@ -1,7 +1,6 @@
 package services
 
 import (
-	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -9,7 +8,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
 
 // step is a set of changes that must be made together.
@@ -86,6 +84,7 @@ func decide(s snapshot) decision {
 	}
 	if len(d.steps) == 0 { // a task may change only once in a batch, and each step leads to another decision
 		serveUnhealthy(r.tasks, &d)
+		r.restarts.replaceAiling(&d)
 	}
 	return d
 }
@@ -156,20 +155,4 @@ func withDesiredState(t *store.Task, state swarm.TaskState) *store.Task {
 	next := *t
 	next.DesiredState = state
 	return &next
-}
-
-// serveUnhealthy gives connections to the tasks of a project whose health checks have given up, as long as no task is healthy. Many checks
-// never pass, which nobody notices with Compose.
-func serveUnhealthy(tasks []*store.Task, d *decision) {
-	healthy := slices.ContainsFunc(tasks, func(t *store.Task) bool { return tasklife.Wanted(t) && t.Status.State == swarm.TaskStateRunning })
-	for _, t := range tasks {
-		if tasklife.Unhealthy(t) && tasklife.Wanted(t) && tasklife.Serves(t) == healthy {
-			next := *t
-			if next.Status.Message = tasklife.ServesUnhealthy; healthy {
-				next.Status.Message = string(swarm.TaskStateStarting)
-			}
-			next.SetReason(t.Why() ^ reasons.ServesUnhealthy)
-			d.update(&next)
-		}
-	}
 }

@@ -22,6 +22,8 @@
 //     If the new task has to wait, for the delay of the policy or for its predecessor
 //     to stop, its desired state is ready until then: the task is placed and
 //     prepared, but not started.
+//   - Failures that repeat stretch that delay (backoff.go), and tasks whose health checks fail
+//     are replaced one at a time (health.go).
 //   - While the service is asleep, that task stays prepared (sleep.go).
 //   - A slot whose restart policy allows no further task is finished until the
 //     template changes or the service is scaled down.

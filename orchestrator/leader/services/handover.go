@@ -5,6 +5,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
@@ -56,10 +57,12 @@ func (h *handovers) superfluous(s *slot, t *store.Task) bool {
 // handOver returns the next step from the slot's incumbent to its successor t. The step is empty if they wait.
 func (h *handovers) handOver(s *slot, t *store.Task, d *decision) step {
 	switch due := h.launcher.delayEnd(s, t); {
+	case h.isOptional(s) && (stuck(t) || tasklife.Failed(t) || tasklife.Unhealthy(t)):
+		return step{update: []*store.Task{staying(s.incumbent)}}
 	case tasklife.Ended(t):
 		d.wake(h.launcher.startAt(s, t)) // it keeps the slot until then
 	case t.Status.State == swarm.TaskStateRunning:
-		if h.servedEverywhere(t, d) {
+		if h.servedEverywhere(t, d) && !tasklife.Ailing(t) {
 			return h.stopIncumbent(s, t)
 		}
 	case !tasklife.Placed(t):
@@ -82,13 +85,26 @@ func (h *handovers) handOver(s *slot, t *store.Task, d *decision) step {
 	return step{}
 }
 
+// isOptional reports whether the incumbent only moves for a better balance, which is not worth a replica.
+func (h *handovers) isOptional(s *slot) bool {
+	t := s.incumbent
+	return s.moving && t.MovesTo != "" && !t.Displaced && placement.Open(h.nodes[t.NodeID])
+}
+
+// staying returns a task whose move is given up.
+func staying(t *store.Task) *store.Task {
+	next := *t
+	next.MovesTo = ""
+	return &next
+}
+
 // makeRoom returns the step for a successor that gets no addresses or no node while the incumbent runs.
 func (h *handovers) makeRoom(s *slot, t *store.Task) step {
 	next := *t
 	switch {
 	case !stuck(t):
 		return step{}
-	case s.moving && !s.withData && !h.startsFirst(): // the node has to be emptied all the same
+	case s.moving && !s.withData && (!h.startsFirst() || s.incumbent.Displaced): // the node has to be emptied all the same
 		return h.stopIncumbent(s, t)
 	case !unschedulable(t) && !tasklife.In(t, tasklife.Standby) && !h.startsFirst():
 		next.Standby = true
@@ -128,7 +144,7 @@ func (h *handovers) overlaps(s *slot, t *store.Task) bool {
 
 // prepared reports whether the node of a successor has done all that it can before the incumbent stops. A removed node does no more.
 func (h *handovers) prepared(t *store.Task) bool {
-	return !tasklife.Before(t.Status.State, swarm.TaskStateReady) || h.nodes[t.NodeID] == nil
+	return prepared(t) || h.nodes[t.NodeID] == nil
 }
 
 // needsStopFirst reports whether the node of a task does not start it, because its predecessor writes to the same data.

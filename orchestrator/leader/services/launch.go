@@ -53,8 +53,11 @@ func (l *launcher) newTask(s *slot) *store.Task {
 	t.ID = store.NewID()
 	t.ServiceID = l.service.ID
 	t.Slot, t.NodeID, t.Inherits = s.number, s.node, l.inherits(s, t.SpecVersion)
-	if last := s.newest(); last != nil && !last.Order().Before(l.now) {
-		t.Follows = last.Order().Add(time.Nanosecond)
+	if last := s.newest(); last != nil {
+		t.Failures = l.restarts.failuresBefore(t, last)
+		if !last.Order().Before(l.now) {
+			t.Follows = last.Order().Add(time.Nanosecond)
+		}
 	}
 	t.DesiredState = l.targetState()
 	t.Dormant = l.service.Asleep()

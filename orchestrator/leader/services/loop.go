@@ -103,6 +103,7 @@ func (l *Loop) Observe(e store.Event) {
 		old, _ := e.Old.(*store.Task)
 		if e.New == nil || old == nil || stage(old) != stage(o) || stuck(old) != stuck(o) || old.Standby != o.Standby || needsStopFirst(o) ||
 			old.DesiredState != o.DesiredState || old.NodeID != o.NodeID || old.MovesTo != o.MovesTo || old.Stranded != o.Stranded ||
+			old.Displaced != o.Displaced || tasklife.Ailing(old) || tasklife.Ailing(o) ||
 			old.Reloading() != o.Reloading() || tasklife.Unhealthy(o) || old.Claim != o.Claim || old.UpdatedAt.After(o.UpdatedAt) {
 			l.dirty[o.ServiceID] = true
 		}
@@ -147,7 +148,8 @@ func stage(t *store.Task) swarm.TaskState {
 	switch {
 	case !tasklife.Placed(t):
 		return swarm.TaskStateNew
-	case t.Status.State == swarm.TaskStateReady && (tasklife.In(t, tasklife.Waiting) || t.Hook() && t.DesiredState == swarm.TaskStateReady):
+	case t.Status.State == swarm.TaskStateReady &&
+		(tasklife.In(t, tasklife.Waiting) || t.Failures > 1 || t.Hook() && t.DesiredState == swarm.TaskStateReady):
 	case tasklife.Before(t.Status.State, swarm.TaskStateRunning):
 		return swarm.TaskStateAssigned
 	}

@@ -139,7 +139,7 @@ func TestRestartPolicies(t *testing.T) {
 				tc.policy.Delay = &none
 				cl.createService(replicas(1), func(s *swarm.ServiceSpec) { s.TaskTemplate.RestartPolicy = &tc.policy })
 				for range 5 {
-					cl.advance(200 * time.Millisecond)
+					cl.advance(time.Second)
 					for _, t := range cl.tasks(running) {
 						cl.endTask(t, tc.end)
 					}

@@ -140,9 +140,9 @@ func (r *restarts) delay(t, last *store.Task) time.Duration {
 		return 0
 	}
 	if r.policy.grows {
-		return min(firstDelay<<min(max(t.Restarts, 1)-1, 10), defaultDelay)
+		return max(min(firstDelay<<min(max(t.Restarts, 1)-1, 10), defaultDelay), r.backoff(t, last))
 	}
-	return r.policy.delay
+	return max(r.policy.delay, r.backoff(t, last))
 }
 
 func endedByItself(t *store.Task) bool {

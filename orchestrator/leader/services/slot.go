@@ -195,6 +195,8 @@ func (r *reconciler) reconcileSlot(s *slot, fill bool, d *decision) {
 		}
 	case s.withData:
 		st.create = r.launcher.successorWithData(s)
+	case r.handovers.isOptional(s) && s.newest().Replaces == s.incumbent.ID && s.changing: // its successor has failed
+		st.update = append(st.update, staying(s.incumbent))
 	case s.moving:
 		if r.handovers.takeTurn(s.incumbent) {
 			st.create = r.launcher.newSuccessor(s)

@@ -15,7 +15,7 @@ import (
 func TestUnhealthyTaskServesOnlyAlone(t *testing.T) {
 	sick, other := &store.Task{}, &store.Task{}
 	sick.DesiredState, other.DesiredState = swarm.TaskStateRunning, swarm.TaskStateRunning
-	sick.Status = swarm.TaskStatus{State: swarm.TaskStateStarting, Err: tasklife.NeverHealthy}
+	sick.Status = swarm.TaskStatus{State: swarm.TaskStateStarting, Err: tasklife.LeftUnhealthy}
 	for _, other.Status.State = range []swarm.TaskState{swarm.TaskStateStarting, swarm.TaskStateRunning, swarm.TaskStateFailed} {
 		var d decision
 		if serveUnhealthy([]*store.Task{sick, other}, &d); len(d.steps) != 1 {

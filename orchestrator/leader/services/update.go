@@ -257,7 +257,7 @@ func (u *updater) updateSlot(s *slot) step {
 	return step{create: u.launcher.newSuccessor(s)}
 }
 
-// failsUpdate reports whether a new task counts as a failure. An unhealthy one is left running, unless the service asks for a rollback.
+// failsUpdate reports whether a new task counts as a failure. One that has never been healthy does only if the service asks for a rollback.
 func failsUpdate(t *store.Task, config swarm.UpdateConfig) bool {
-	return tasklife.Failed(t) || tasklife.Unhealthy(t) && config.FailureAction == swarm.UpdateFailureActionRollback
+	return tasklife.Failed(t) || tasklife.Ailing(t) || tasklife.Unhealthy(t) && config.FailureAction == swarm.UpdateFailureActionRollback
 }

@@ -23,7 +23,7 @@ const (
 	AwaitsLease                      // it is fenced, and lacks its lease
 	StartFailed                      // the engine could not start its program
 	Unhealthy                        // it was stopped for its health check
-	NeverHealthy                     // its health check has given up, and it is left running
+	LeftUnhealthy                    // its health check has given up, and it is left running
 	ServesUnhealthy                  // it gets connections nevertheless
 	OutOfMemory                      // the kernel has killed it
 	FirstStart                       // it has failed while it filled an empty volume

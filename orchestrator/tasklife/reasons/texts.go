@@ -59,7 +59,7 @@ func TaskFromText(s swarm.TaskStatus) (r Task) {
 var beginnings, parts = []wording{
 	{"pulling image", Pulling}, {"using the node's local image", LocalImage}, {"waiting for volume ", AwaitsVolume},
 	{"waiting for task ", AwaitsStop}, {"a second server would corrupt the data", SecondServer}, {"waiting for the lease", AwaitsLease},
-	{"starting container failed", StartFailed}, {"unhealthy, and left running", NeverHealthy}, {"stays awake: ", StaysAwake},
+	{"starting container failed", StartFailed}, {"unhealthy, and left running", LeftUnhealthy}, {"stays awake: ", StaysAwake},
 	{"no suitable node (volume ", VolumeAway}, {UncheckedText, Unchecked}, {AwakeText, Remark}, {SurplusText, Remark},
 	{ResultUnknownText, ResultUnknown},
 }, []wording{
