@@ -39,7 +39,8 @@ func (m *Monitor) handleWitness(ctx context.Context, report protocol.WitnessRepo
 			if c == nil || t.ServiceID == "" || !tasklife.Serves(t) {
 				continue
 			}
-			task := protocol.WitnessedTask{ID: t.ID, Container: c.ContainerID, PID: c.PID, Unhealthy: tasklife.Unhealthy(t) || tasklife.Ailing(t)}
+			task := protocol.WitnessedTask{ID: t.ID, Container: c.ContainerID, PID: c.PID}
+			task.Unhealthy = tasklife.Unhealthy(t) || tasklife.Ailing(t)
 			reply.Tasks = append(reply.Tasks, task)
 			if slices.Contains(report.Failed, t.ID) {
 				failed = append(failed, t.ID)

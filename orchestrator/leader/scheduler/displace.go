@@ -36,7 +36,8 @@ func (s survey) findRoom(p *pin) bool {
 	}
 	// Services with few replicas are spared first, and small tasks before large ones.
 	slices.SortFunc(movable, func(a, b *store.Task) int {
-		return cmp.Or(cmp.Compare(s.replicasOf(a), s.replicasOf(b)), cmp.Compare(s.tasks[a.ID].memory, s.tasks[b.ID].memory), byVersion(a, b))
+		bySize := cmp.Compare(s.tasks[a.ID].memory, s.tasks[b.ID].memory)
+		return cmp.Or(cmp.Compare(s.replicasOf(a), s.replicasOf(b)), bySize, byVersion(a, b))
 	})
 	for _, t := range movable {
 		if rest := room.minus(s.tasks[t.ID].amount); rest.covers(p.held) {

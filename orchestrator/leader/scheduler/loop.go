@@ -197,7 +197,9 @@ func (l *Loop) observeTask(old, t *store.Task) {
 		}
 	}
 	if old != nil && old.MovesTo != t.MovesTo && l.nodes[old.MovesTo] != nil { // the move was given up
-		l.nodes[old.MovesTo].recordFailure(versionOf(t), t.UpdatedAt)
+		for range maxFailures {
+			l.nodes[old.MovesTo].recordFailure(versionOf(t), t.UpdatedAt)
+		}
 	}
 	if old == nil || old.Status.State != t.Status.State {
 		l.rejections.observe(t)

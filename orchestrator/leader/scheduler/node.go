@@ -144,17 +144,14 @@ func (n *node) recordFailure(v version, at time.Time) {
 // recentFailures returns the number of recent failures, or zero while there are fewer than
 // maxFailures.
 func (n *node) recentFailures(v version, now time.Time) int {
-	if count := n.failuresSince(v, now.Add(-failureWindow)); count >= maxFailures {
-		return count
-	}
-	return 0
-}
-
-func (n *node) failuresSince(v version, since time.Time) (count int) {
+	count := 0
 	for _, at := range n.failures[v] {
-		if !at.Before(since) {
+		if now.Sub(at) <= failureWindow {
 			count++
 		}
+	}
+	if count < maxFailures {
+		return 0
 	}
 	return count
 }

@@ -175,7 +175,7 @@ func (l *Loop) chooseMove(v *store.View, id string, now time.Time) (*store.Task,
 		from, to = b.evenOut(l.nodes[tasks[0].NodeID], nodes)
 	}
 	if to == nil || !asks && (b.tasksOn(to) > 0 || b.tasksOn(from) < 2) {
-		return nil, l.nodeSettlesAt(rest, now)
+		return nil, l.nodeSettlesAt(req.version, rest, now)
 	}
 	if !asks && slices.Contains(slices.Collect(maps.Values(l.balance.leaving)), to.ID) || single && len(l.balance.leaving) > 0 {
 		return nil, now.Add(defaultRest) // the load of the nodes is about to change
@@ -225,10 +225,12 @@ func (l *Loop) settled(s *store.Service, tasks []*store.Task) (since time.Time, 
 
 // nodeSettlesAt returns when the next recently changed node may get a task, or zero if
 // there is none.
-func (l *Loop) nodeSettlesAt(rest time.Duration, now time.Time) (again time.Time) {
+func (l *Loop) nodeSettlesAt(v version, rest time.Duration, now time.Time) (again time.Time) {
 	for _, n := range l.nodes {
 		if at := n.UpdatedAt.Add(rest); at.After(now) {
 			again = control.Earlier(again, at)
+		} else if n.recentFailures(v, now) > 0 {
+			again = control.Earlier(again, now.Add(failureWindow))
 		}
 	}
 	return again
@@ -311,10 +313,10 @@ func (b *balancer) fullest(nodes []*node) *node {
 }
 
 // emptiest returns the node with the fewest tasks of the service that can take another one
-// and on which none has just failed, or nil if there is none.
+// and on which tasks did not fail repeatedly, or nil if there is none.
 func (b *balancer) emptiest(nodes []*node) (best *node) {
 	for _, n := range nodes {
-		if n.UpdatedAt.After(b.unchangedSince) || n.failuresSince(b.version, b.now.Add(-failureWindow)) > 0 || !b.fits(n) {
+		if n.UpdatedAt.After(b.unchangedSince) || n.recentFailures(b.version, b.now) > 0 || !b.fits(n) {
 			continue
 		}
 		if best == nil || cmp.Or(cmp.Compare(b.tasksOn(n), b.tasksOn(best)), cmp.Compare(n.active, best.active), cmp.Compare(n.ID, best.ID)) < 0 {

@@ -227,6 +227,11 @@ func TestReplicasReturnByDefault(t *testing.T) {
 				tx.Update(&s)
 			})
 			cl.nodes(2, 2, nil)
+			cl.do(func(tx *store.Tx) { // as after a power cut
+				lost := pending("web", 9)
+				lost.NodeID, lost.DesiredState, lost.Status.State = "n2", swarm.TaskStateShutdown, swarm.TaskStateFailed
+				tx.Create(lost)
+			})
 			if cl.advance(stableTime - time.Second); len(cl.moving()) > 0 {
 				t.Errorf("%s: a task moves to a node that has just come", name)
 			}
@@ -261,6 +266,24 @@ func TestSingleReplicasMoveOneAtATime(t *testing.T) {
 				cl.change(old.ID, func(t *store.Task) { t.DesiredState, t.Status.State = swarm.TaskStateShutdown, swarm.TaskStateShutdown })
 				cl.runTasks()
 			}
+		}
+	})
+}
+
+func TestFailedMoveIsRepeatedMuchLater(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.nodes(1, 1, nil)
+		cl.service("web", rebalanced)
+		cl.tasks("web", 1, 2)
+		cl.runTasks()
+		cl.nodes(2, 2, nil)
+		cl.advance(time.Minute)
+		cl.change(cl.moving()[0].ID, func(t *store.Task) { t.MovesTo = "" })
+		if cl.advance(failureWindow - time.Second); len(cl.moving()) > 0 {
+			t.Error("the move is repeated at once")
+		}
+		if cl.advance(time.Minute); len(cl.moving()) == 0 {
+			t.Error("the move is never repeated")
 		}
 	})
 }

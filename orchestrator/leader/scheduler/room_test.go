@@ -73,7 +73,8 @@ func TestReservationsOfProjects(t *testing.T) {
 	} {
 		runCluster(t, func(cl *testCluster) {
 			cl.nodes(1, c.nodes, tenUnits)
-			cl.service("web", reserving(c.reserve, func(t *swarm.TaskSpec) { t.ContainerSpec.Labels = map[string]string{label.Compose: "web"} }))
+			inProject := func(t *swarm.TaskSpec) { t.ContainerSpec.Labels = map[string]string{label.Compose: "web"} }
+			cl.service("web", reserving(c.reserve, inProject))
 			cl.tasks("web", 1, 4)
 			cl.expectSpread("web", c.want)
 		})

@@ -13,7 +13,8 @@ import (
 )
 
 // The health checks of all replicas may fail for one cause, such as a database that is away. So a node only reports that a running task is
-// ailing. The task keeps its connections unless a sibling is healthy, and is ended only when no other replica is starting.
+// ailing. The task keeps its connections unless a sibling is healthy, and is ended only when no other replica is starting or
+// has just become healthy.
 
 // ailingPatience is how long a task beside a healthy sibling waits for its turn. That sibling shows that the cause is not a common one.
 const ailingPatience = time.Minute
@@ -27,7 +28,9 @@ func (r *restarts) replaceAiling(d *decision) {
 			continue
 		}
 		runs, ails := t.Status.State == swarm.TaskStateRunning, tasklife.Ailing(t)
-		healthy, busy, replicas = healthy || runs && !ails, busy || !runs && !stuck(t) || ails && t.Evicted, replicas+1
+		recovered := runs && !ails && r.now.Sub(t.UpdatedAt) < ailingPatience // the next checks of its siblings may pass too
+		busy = busy || !runs && !stuck(t) || ails && t.Evicted || recovered
+		healthy, replicas = healthy || runs && !ails, replicas+1
 		if runs && (ails || t.Ejected) {
 			concerned = append(concerned, t)
 		}
@@ -43,10 +46,12 @@ func (r *restarts) replaceAiling(d *decision) {
 		case !tasklife.Ailing(t):
 			next.Evicted = false
 		case t.Evicted, replicas > 1 && !r.wouldRestart(t):
-		case !busy || healthy && !due.After(r.now):
+		case !busy || healthy && t.Ejected && !due.After(r.now):
 			next.Evicted, busy = true, true
-		case healthy:
+		case t.Ejected && healthy:
 			d.wake(due)
+		case healthy:
+			d.wake(r.now.Add(ailingPatience))
 		}
 		next.Ejected = next.Evicted || tasklife.Ailing(t) && healthy && t.ID != primary
 		if next.Ejected != t.Ejected || next.Evicted != t.Evicted {
@@ -62,8 +67,8 @@ func (r *restarts) wouldRestart(t *store.Task) bool {
 	return r.mayRestart(&failed)
 }
 
-// serveUnhealthy gives connections to the tasks of a project whose health checks have given up, as long as no task has passed its own. Many
-// checks never pass, which nobody notices with Compose.
+// serveUnhealthy gives connections to the tasks of a project whose health checks have given up, as long as no task has passed its own.
+// Many checks never pass, which nobody notices with Compose.
 func serveUnhealthy(tasks []*store.Task, d *decision) {
 	healthy := slices.ContainsFunc(tasks, func(t *store.Task) bool { return tasklife.Wanted(t) && t.Status.State == swarm.TaskStateRunning })
 	for _, t := range tasks {

@@ -27,7 +27,7 @@ func TestUnhealthyReplicasAreReplacedOneAtATime(t *testing.T) {
 	runCluster(t, func(cl *testCluster) {
 		cl.nodes(3)
 		cl.createService(replicas(3), nil)
-		cl.advance(time.Second)
+		cl.advanceInSteps(2*ailingPatience, time.Second)
 		all, evicted := cl.tasks(running), func(t *store.Task) bool { return t.Evicted && !tasklife.Ended(t) }
 		want := func(when string, serving, ending int) {
 			t.Helper()
@@ -47,7 +47,11 @@ func TestUnhealthyReplicasAreReplacedOneAtATime(t *testing.T) {
 
 		cl.failingVersion = 0
 		cl.report(cl.tasks(tasklife.Ailing)[:1], swarm.TaskStateRunning, 0, "")
-		cl.advanceInSteps(maxCrashDelay+5*time.Second, time.Second)
+		cl.advanceInSteps(ailingPatience-time.Second, time.Second)
+		if n := len(cl.tasks(evicted)); n > 0 {
+			t.Fatal("a task is evicted before its next check could pass")
+		}
+		cl.advanceInSteps(5*time.Second, time.Second)
 		want("one stays unhealthy beside healthy ones", 2, 1)
 	})
 }

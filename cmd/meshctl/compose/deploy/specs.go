@@ -68,7 +68,8 @@ func (d *facts) prepare(s types.ServiceConfig) types.ServiceConfig {
 	return s
 }
 
-// keepsScale reports whether a service names no number of replicas, and has one from an earlier command. Its volumes and files depend on it.
+// keepsScale reports whether a service names no number of replicas, and has one from an earlier command. Its volumes and files
+// depend on it.
 func keepsScale(s types.ServiceConfig, old swarm.ServiceSpec) bool {
 	deploy := cmp.Or(s.Deploy, &types.DeployConfig{})
 	replicated := old.Mode.Replicated != nil && cmp.Or(deploy.Mode, "replicated") == "replicated"
