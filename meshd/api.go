@@ -3,6 +3,8 @@ package meshd
 import (
 	"context"
 	"crypto/x509"
+	"encoding/json"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -86,7 +88,11 @@ func (a *apiServer) serveViewers(ctx context.Context, l net.Listener, stack stri
 // registerCalls registers the handlers for requests of managers.
 func (a *apiServer) registerCalls(calls *http.ServeMux) {
 	network, tasks, member, watch := a.cfg.network, a.cfg.tasks, a.cfg.member, a.cfg.watch
-	calls.HandleFunc("GET "+recent.Path, a.cfg.web.process.ServeRecent)
+	calls.HandleFunc("GET "+recent.Path, func(w http.ResponseWriter, r *http.Request) {
+		reports := watch.responses.Recent(r.URL.Query())
+		maps.Copy(reports, a.cfg.web.process.Recent(r.Context(), r.URL.Query())) // the proxy knows more
+		_ = json.NewEncoder(w).Encode(reports)
+	})
 
 	survey.Register(calls, network.connections, network.flushRecord)
 	devices.Register(calls, network.gateway.Handshakes)

@@ -90,7 +90,7 @@ func TestDeviceTo(t *testing.T) {
 			t.Errorf("%s: device %d, want %d", what, got, c.want)
 		}
 		if all, want := f.keysSettled(State{KeyEpoch: 3, Peers: []Peer{c.peer}, Networks: []Network{secretNetwork(1)},
-			Endpoints: []Endpoint{{VNI: secretNetwork(1).VNI, Node: c.peer.Addr}}}), len(c.handshakes) == 2; all != want {
+			Endpoints: []Endpoint{{VNI: secretNetwork(1).VNI, Node: c.peer.Addr}}}), len(c.handshakes) != 1; all != want {
 			t.Errorf("%s: keys settled: %v", what, all)
 		}
 	}

@@ -12,7 +12,6 @@ services:
       replicas: 3
       labels:
         mesh.http.host: ${DOMAIN:-guestbook.internal}
-      update_config: {order: start-first, failure_action: rollback}
 
   db:
     image: postgres:18

@@ -9,7 +9,6 @@ services:
     deploy:
       labels: {mesh.http.host: "vote.${DOMAIN:-voting.internal}"}
       replicas: 2
-      update_config: {parallelism: 1, order: start-first, failure_action: rollback}
       restart_policy: {condition: any, delay: 1s}
   redis:
     image: ${REGISTRY-}voting/redis:latest
@@ -43,7 +42,6 @@ services:
     secrets: [password]
     deploy:
       labels: {mesh.http.host: "result.${DOMAIN:-voting.internal}"}
-      update_config: {parallelism: 1, order: start-first}
       restart_policy: {condition: any, delay: 1s}
 networks:
   front:

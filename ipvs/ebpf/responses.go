@@ -15,6 +15,8 @@ type Responses struct {
 	// Client is zero for clients outside of the cluster. A hash of their addresses divides them into groups, from 1.
 	Client netip.Addr
 	Group  int
+	// Backend is only set for clients outside.
+	Backend netip.Addr
 	// The numbers of responses with a status of 2xx, 3xx, 4xx and 5xx.
 	Succeeded, Redirected, Rejected, Failed uint64
 }
@@ -23,7 +25,7 @@ type Responses struct {
 type (
 	responseKey struct {
 		Service, Group uint32
-		Client         addr
+		Party          addr
 	}
 	responses [4]uint64
 )
@@ -54,10 +56,13 @@ func (b *Balancer) TakeResponses() ([]Responses, error) {
 	var out []Responses
 	for k, n := range sums {
 		if key, ok := keys[k.Service]; ok && !b.held.state.IsPortForward(key) {
-			out = append(out, Responses{
-				Key: key, Name: b.names[key], Client: k.Client.netip(), Group: int(k.Group),
-				Succeeded: n[0], Redirected: n[1], Rejected: n[2], Failed: n[3],
-			})
+			r := Responses{Key: key, Name: b.names[key], Group: int(k.Group), Succeeded: n[0], Redirected: n[1], Rejected: n[2], Failed: n[3]}
+			if r.Group > 0 {
+				r.Backend = k.Party.netip()
+			} else {
+				r.Client = k.Party.netip()
+			}
+			out = append(out, r)
 		}
 	}
 	return out, nil

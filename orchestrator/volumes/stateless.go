@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -20,5 +22,17 @@ func Stateless(s *store.Service) bool {
 	writable := func(m mount.Mount) bool { return !m.ReadOnly && m.Type != mount.TypeTmpfs }
 	own := label.IsOn(spec.Labels[label.StableIP]) || label.IsOn(spec.Labels[label.Fence]) ||
 		spec.Labels[label.Primary]+c.Labels[label.Devices] != "" || len(protocol.HostPorts(spec.EndpointSpec)) > 0
-	return !own && len(s.Data.Kept) == 0 && !slices.ContainsFunc(c.Mounts, writable)
+	onHost := slices.ContainsFunc(spec.TaskTemplate.Networks, func(n swarm.NetworkAttachmentConfig) bool {
+		return n.Target == network.NetworkHost
+	})
+	return !own && !onHost && len(s.Data.Kept) == 0 && !slices.ContainsFunc(c.Mounts, writable)
+}
+
+// DefaultOrder returns the order of a service's updates and rollbacks where it names none.
+func DefaultOrder(s *store.Service) swarm.UpdateOrder {
+	u := s.Spec.UpdateConfig
+	if !Stateless(s) || label.IsOn(s.Spec.Labels[label.Once]) || u != nil && u.Order == swarm.UpdateOrderStopFirst {
+		return swarm.UpdateOrderStopFirst
+	}
+	return swarm.UpdateOrderStartFirst
 }

@@ -13,8 +13,8 @@
 
 struct response_key {
 	__u32 service;
-	__u32 group;             /* of a client outside, from 1 */
-	struct mesh_addr client; /* zero for those */
+	__u32 group;            /* of a client outside, from 1 */
+	struct mesh_addr party; /* the backend for those, or else the client */
 };
 
 struct responses {
@@ -24,7 +24,7 @@ struct responses {
 /* User space empties it. It is not pinned, so it belongs to no layout. */
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_HASH);
-	__uint(max_entries, 16384);
+	__uint(max_entries, 65536);
 	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct response_key);
 	__type(value, struct responses);
@@ -61,10 +61,12 @@ __noinline int count_status(struct __sk_buff *skb, struct flow *f)
 	if (class > 3)
 		return 0;
 	k.service = f->service;
-	if (from_outside(f->flags))
+	if (from_outside(f->flags)) {
 		k.group = 1 + hash_of(0, &f->dst) % OUTSIDE_GROUPS;
-	else
-		k.client = f->dst;
+		k.party = s->p.src;
+	} else {
+		k.party = f->dst;
+	}
 	r = bpf_map_lookup_elem(&responses, &k);
 	if (!r) {
 		bpf_map_update_elem(&responses, &k, &first, BPF_NOEXIST);

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 func (h *Handlers) serviceList(w http.ResponseWriter, r *http.Request, c member.Control) error {
@@ -88,7 +90,9 @@ func (h *Handlers) serviceInspect(w http.ResponseWriter, r *http.Request, c memb
 		return nil
 	}
 	if defaults {
-		out.Spec = spec.WithDefaults(out.Spec)
+		c.Store().View(func(v *store.View) {
+			out.Spec = spec.WithDefaults(out.Spec, volumes.DefaultOrder(cmp.Or(v.Service(out.ID), &store.Service{})))
+		})
 	}
 	wire.Reply(w, http.StatusOK, out)
 	return nil

@@ -15,6 +15,7 @@ import (
 
 // Normalize sets the defaults that Docker sets when it stores a service, such as the mode and the protocol of
 // ports. Without them, a comparison of two specs would find differences that do not exist. It also gives switches their stored spelling.
+// The order and the failure action of updates stay empty, because their defaults depend on the service.
 func Normalize(s *swarm.ServiceSpec) {
 	s.Labels = wire.OrEmpty(label.OnService.Stored(s.Labels))
 	if c := s.TaskTemplate.ContainerSpec; c != nil {
@@ -29,17 +30,6 @@ func Normalize(s *swarm.ServiceSpec) {
 		c.Isolation = container.IsolationDefault
 	}
 	normalizeMode(&s.Mode)
-	for _, u := range []*swarm.UpdateConfig{s.UpdateConfig, s.RollbackConfig} {
-		if u == nil {
-			continue
-		}
-		if u.FailureAction == "" {
-			u.FailureAction = swarm.UpdateFailureActionPause
-		}
-		if u.Order == "" {
-			u.Order = swarm.UpdateOrderStopFirst
-		}
-	}
 	if p := s.TaskTemplate.RestartPolicy; p != nil && p.Condition == "" {
 		p.Condition = swarm.RestartPolicyConditionAny
 	}
@@ -83,8 +73,9 @@ const (
 	defaultMonitor = 5 * time.Second
 )
 
-// WithDefaults returns a copy of the spec in which missing fields have their default values. It does not change s.
-func WithDefaults(s swarm.ServiceSpec) swarm.ServiceSpec {
+// WithDefaults returns a copy of the spec in which missing fields have their default values. It does not change s. order is the
+// default for updates and rollbacks.
+func WithDefaults(s swarm.ServiceSpec, order swarm.UpdateOrder) swarm.ServiceSpec {
 	t := &s.TaskTemplate
 	if t.ContainerSpec != nil {
 		c := *t.ContainerSpec
@@ -112,7 +103,7 @@ func WithDefaults(s swarm.ServiceSpec) swarm.ServiceSpec {
 		t.Placement = &swarm.Placement{}
 	}
 	if !IsJob(s.Mode) {
-		s.UpdateConfig, s.RollbackConfig = updateDefaults(s.UpdateConfig), updateDefaults(s.RollbackConfig)
+		s.UpdateConfig, s.RollbackConfig = updateDefaults(s.UpdateConfig, order), updateDefaults(s.RollbackConfig, order)
 	}
 	if s.EndpointSpec == nil {
 		s.EndpointSpec = &swarm.EndpointSpec{Mode: swarm.ResolutionModeVIP}
@@ -135,13 +126,13 @@ func restartDefaults(p *swarm.RestartPolicy) *swarm.RestartPolicy {
 	return &out
 }
 
-func updateDefaults(u *swarm.UpdateConfig) *swarm.UpdateConfig {
+func updateDefaults(u *swarm.UpdateConfig, order swarm.UpdateOrder) *swarm.UpdateConfig {
 	out := swarm.UpdateConfig{Parallelism: 1}
 	if u != nil {
 		out = *u
 	}
 	out.FailureAction = cmp.Or(out.FailureAction, swarm.UpdateFailureActionPause)
 	out.Monitor = cmp.Or(out.Monitor, defaultMonitor)
-	out.Order = cmp.Or(out.Order, swarm.UpdateOrderStopFirst)
+	out.Order = cmp.Or(out.Order, order)
 	return &out
 }

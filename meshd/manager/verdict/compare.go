@@ -172,7 +172,7 @@ func (c *comparison) add(r request, path string) {
 	if c.paths == nil {
 		c.paths = map[string]int{}
 	}
-	if r.updated && r.failed && (len(c.paths) < maxPaths || c.paths[path] > 0) {
+	if r.updated && r.failed && path != "" && (len(c.paths) < maxPaths || c.paths[path] > 0) {
 		c.paths[path]++
 	}
 }
@@ -211,6 +211,9 @@ func (c *comparison) verdict() (v services.Verdict) {
 }
 
 func (c *comparison) failingPaths() string {
+	if len(c.paths) == 0 { // the kernel sees none
+		return ""
+	}
 	paths := slices.SortedFunc(maps.Keys(c.paths), func(a, b string) int { return cmp.Or(c.paths[b]-c.paths[a], cmp.Compare(a, b)) })
 	return " (failing paths: " + strings.Join(paths[:min(len(paths), shownPaths)], ", ") + ")"
 }

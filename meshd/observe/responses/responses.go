@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/web/attempts"
 	"github.com/meshd/meshd/meshd/web/measure"
+	"github.com/meshd/meshd/meshd/web/recent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
@@ -37,9 +38,13 @@ type Counter struct {
 	cfg   Config
 	warn  rate.Sometimes
 	table measure.Table
+	// recent has the responses at published ports by task.
+	recent recent.Log
 
-	mu   sync.Mutex
-	ways map[ipvs.Key]*way
+	mu sync.Mutex
+	// collected is the time of the last call of Take.
+	collected time.Time
+	ways      map[ipvs.Key]*way
 }
 
 type client struct {
@@ -115,12 +120,16 @@ func (c *Counter) collect() {
 	if err != nil {
 		c.warn.Do(func() { c.cfg.Logger.Warn("cannot count HTTP responses", "error", err) })
 	}
-	now := time.Now()
+	now, since := time.Now(), c.collected
+	c.collected = now
+	c.recent.Prune()
 	maps.DeleteFunc(c.ways, func(_ ipvs.Key, w *way) bool { return now.Sub(w.used) > forgetAfter })
 	if len(all) == 0 {
 		return
 	}
-	callers := callersIn(c.cfg.Networks(), all)
+	networks := c.cfg.Networks()
+	c.logByTask(networks, all, since, now)
+	callers := callersIn(networks, all)
 	for _, r := range all {
 		series := measure.Key{Service: r.Name, Estimated: true}
 		if r.Key.Published() {

@@ -2,12 +2,14 @@ package responses
 
 import (
 	"net/netip"
+	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/web/attempts"
+	"github.com/meshd/meshd/meshd/web/recent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
@@ -46,5 +48,37 @@ func TestCountsByWayAndCaller(t *testing.T) {
 	}
 	if again, samples := c.Attempts(), c.Samples(); len(again) > 0 || len(samples) != 2 {
 		t.Errorf("got %v and %v, want no further attempts and two samples", again, samples)
+	}
+}
+
+func TestRecentResponsesByTask(t *testing.T) {
+	old, updated := netip.MustParseAddr("10.255.0.2"), netip.MustParseAddr("10.255.0.3")
+	port := ipvs.Key{Port: 8080, Protocol: ipvs.TCP}
+	waiting := []ebpf.Responses{
+		{Key: port, Group: 1, Backend: old, Succeeded: 3000, Rejected: 200}, {Key: port, Group: 1, Backend: updated, Failed: 3200},
+		{Key: port, Group: 1, Backend: netip.MustParseAddr("10.255.0.9"), Failed: 1000},
+	}
+	c := New(Config{
+		Take: func() ([]ebpf.Responses, error) { return waiting, nil },
+		Networks: func() []protocol.Network {
+			return []protocol.Network{{Ingress: true, Endpoints: []protocol.Endpoint{
+				{ServiceID: "web", TaskID: "old", Addrs: []netip.Addr{old}}, {ServiceID: "web", TaskID: "new", Addrs: []netip.Addr{updated}},
+			}}}
+		},
+	})
+	requests, failed, turns := c.Recent(url.Values{"web": {"0"}})["web"].Requests, 0, 0
+	for i, r := range requests {
+		if r.Failed != (r.Task == "new") {
+			t.Fatalf("got %+v", r)
+		}
+		if r.Failed {
+			failed++
+		}
+		if i > 0 && r.Task != requests[i-1].Task {
+			turns++
+		}
+	}
+	if len(requests) != recent.Kept || failed != recent.Kept/2 || turns < 32 {
+		t.Errorf("%d of %d requests have failed, in %d turns; want half of a full sample, mixed", failed, len(requests), turns)
 	}
 }

@@ -325,6 +325,8 @@ func (sc *serviceCase) stoppedUpdate() *Finding {
 		find = fmt.Sprintf("find the reason: `docker service logs %s`", s.Spec.Name)
 	}
 	switch {
+	case why.Undoes:
+		return nil
 	case services.Paused(s):
 		f.Brief = " has stopped its update"
 		f.Advice = find + fmt.Sprintf(". Then correct the cause and deploy again, or roll back: `docker service rollback %s`", s.Spec.Name)

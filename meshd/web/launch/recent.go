@@ -1,17 +1,15 @@
 package launch
 
 import (
+	"context"
 	"net/http"
+	"net/url"
 
 	"github.com/meshd/meshd/meshd/web/recent"
 )
 
-// ServeRecent passes a request for recent.Path on to the proxy.
-func (p *Proxy) ServeRecent(w http.ResponseWriter, r *http.Request) {
-	var body []byte
-	if err := p.call(r.Context(), http.MethodGet, recent.Path+"?"+r.URL.RawQuery, nil, &body); err != nil {
-		http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		return
-	}
-	_, _ = w.Write(body)
+// Recent passes a query of recent.Path on to the proxy. It returns nothing if no proxy responds.
+func (p *Proxy) Recent(ctx context.Context, query url.Values) (reports map[string]recent.Report) {
+	_ = p.call(ctx, http.MethodGet, recent.Path+"?"+query.Encode(), nil, &reports)
+	return reports
 }

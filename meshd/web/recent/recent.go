@@ -1,4 +1,5 @@
-// Package recent keeps the results of the last requests to each service in the HTTP proxy. The leader judges updates by them.
+// Package recent keeps the results of the last requests to each service, in the HTTP proxy and at published ports. The leader
+// judges updates by them.
 //
 // It keeps their order, because sums cannot tell a bad version from an outage that began when that version got its share.
 package recent
@@ -8,6 +9,7 @@ import (
 	"hash/crc32"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"strconv"
 	"strings"
 	"sync"
@@ -185,12 +187,17 @@ func (l *Log) Prune() {
 
 // ServeHTTP serves Path.
 func (l *Log) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	_ = json.NewEncoder(w).Encode(l.Reports(r.URL.Query()))
+}
+
+// Reports answers a query of Path.
+func (l *Log) Reports(query url.Values) map[string]Report {
 	out := map[string]Report{}
-	for id, values := range r.URL.Query() {
+	for id, values := range query {
 		if found, ok := l.services.Load(id); ok {
 			from, _ := strconv.ParseUint(values[0], 10, 64) // zero selects all
 			out[id] = found.(*ring).report(from)
 		}
 	}
-	_ = json.NewEncoder(w).Encode(out)
+	return out
 }

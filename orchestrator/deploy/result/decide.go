@@ -89,6 +89,8 @@ func decide(s state, o Observation) (state, Verdict) {
 		return s, Verdict{Outcome: Failed, Brief: rolledBack, Text: s.undone, Task: s.cause}
 	case s.overtaken(o.Service):
 		return s, Verdict{Outcome: Failed, Overtaken: true, Text: "another command changed the service before this one had finished"}
+	case update.State == swarm.UpdateStatePaused && o.Update.Undoes:
+		return s, Verdict{Text: update.Message, Task: named}
 	case update.State == swarm.UpdateStatePaused && o.Update.FailedRequests:
 		const next = `. Updated replicas keep serving: run "meshctl service rollback %s", or try again with "meshctl service update --force"`
 		return s, Verdict{Outcome: Failed, Brief: "fails requests", Text: update.Message + fmt.Sprintf(next, s.Name)}

@@ -190,7 +190,7 @@ func (l *Loop) chooseMove(v *store.View, id string, now time.Time) (*store.Task,
 }
 
 func startsFirst(s *store.Service) bool {
-	return s.Spec.UpdateConfig != nil && s.Spec.UpdateConfig.Order == swarm.UpdateOrderStartFirst
+	return cmp.Or(cmp.Or(s.Spec.UpdateConfig, &swarm.UpdateConfig{}).Order, volumes.DefaultOrder(s)) == swarm.UpdateOrderStartFirst
 }
 
 // returns reports whether a task may move without label.Rebalance: it shares its node with a sibling, has a health check, and its

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
@@ -32,7 +33,7 @@ func (w statusWriter) completeUpdate(unplaced int) {
 		return
 	}
 	why.Warning = cmp.Or(w.verdict.Worse, why.Warning)
-	why.TooFew = w.verdict.TooFew && why.Warning == ""
+	why.TooFew = w.verdict.TooFew && why.Warning == "" && elastic.Proxied(w.service.Spec.Labels) // a port may have another protocol
 	w.set(swarm.UpdateStateCompleted, why, "update completed"+cmp.Or(note, w.orderNote())+unplacedNote(unplaced)+verdictNote(why), end)
 }
 

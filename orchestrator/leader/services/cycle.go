@@ -36,8 +36,9 @@ type snapshot struct {
 	serving func(*store.Task) bool
 	// failed is Config.Failed.
 	failed func(*store.Task) bool
-	// verdict is the result of Config.Verdict, or zero.
+	// verdict is the result of Config.Verdict, or zero. watched is set if there is such a function.
 	verdict Verdict
+	watched bool
 	// maxTasks limits the tasks of the service, whatever its spec asks for. Zero means no
 	// limit.
 	maxTasks int
@@ -129,7 +130,7 @@ func (c *cycle) stableIP() bool {
 	return stable
 }
 
-// startsFirst reports whether the order of the running rollback, or else of updates, is start-first.
+// startsFirst reports whether the service asks for start-first in the running rollback, or else in updates.
 func (c *cycle) startsFirst() bool {
 	state := swarm.UpdateStateUpdating
 	if s := c.service.UpdateStatus; s != nil {

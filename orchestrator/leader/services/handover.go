@@ -63,10 +63,10 @@ func (h *handovers) handOver(s *slot, t *store.Task, d *decision) step {
 		d.wake(h.launcher.startAt(s, t)) // it keeps the slot until then
 	case t.Status.State == swarm.TaskStateRunning:
 		if h.servedEverywhere(t, d) && !tasklife.Ailing(t) {
-			return h.stopIncumbent(s, t)
+			return h.stopIncumbent(s, t, d)
 		}
 	case !tasklife.Placed(t):
-		return h.makeRoom(s, t)
+		return h.makeRoom(s, t, d)
 	case t.DesiredState == swarm.TaskStateReady && h.data.bars(t, d):
 	case due.After(h.now):
 		d.wake(due)
@@ -76,11 +76,12 @@ func (h *handovers) handOver(s *slot, t *store.Task, d *decision) step {
 		}
 	case h.prepared(t):
 		w := statusWriter{h.cycle, d}
-		if status, why := w.current(), w.why(); h.startsFirst() && status != nil && inProgress(status.State) && !why.NoRoom {
+		meant := h.startsFirst() || h.goesFirst(t) && !s.moving
+		if status, why := w.current(), w.why(); meant && status != nil && inProgress(status.State) && !why.NoRoom {
 			why.NoRoom = true
 			w.set(status.State, why, status.Message+noRoom, nil)
 		}
-		return h.stopIncumbent(s, t)
+		return h.stopIncumbent(s, t, d)
 	}
 	return step{}
 }
@@ -99,13 +100,13 @@ func staying(t *store.Task) *store.Task {
 }
 
 // makeRoom returns the step for a successor that gets no addresses or no node while the incumbent runs.
-func (h *handovers) makeRoom(s *slot, t *store.Task) step {
+func (h *handovers) makeRoom(s *slot, t *store.Task, d *decision) step {
 	next := *t
 	switch {
 	case !stuck(t):
 		return step{}
 	case s.moving && !s.withData && (!h.startsFirst() || s.incumbent.Displaced): // the node has to be emptied all the same
-		return h.stopIncumbent(s, t)
+		return h.stopIncumbent(s, t, d)
 	case !unschedulable(t) && !tasklife.In(t, tasklife.Standby) && !h.startsFirst():
 		next.Standby = true
 	case unschedulable(t) && !t.InPlace && !h.anyStopping(): // tasks that are stopping may free enough
@@ -117,8 +118,8 @@ func (h *handovers) makeRoom(s *slot, t *store.Task) step {
 }
 
 // stopIncumbent returns the step that ends a handover to t. It is empty while the new version is suspect.
-func (h *handovers) stopIncumbent(s *slot, t *store.Task) step {
-	if !s.moving && (h.heldByVerdict() || h.keepsLastOld()) {
+func (h *handovers) stopIncumbent(s *slot, t *store.Task, d *decision) step {
+	if !s.moving && (h.heldByVerdict() || h.keepsLastOld(d)) {
 		return step{}
 	}
 	h.stopped++
@@ -139,7 +140,10 @@ func (h *handovers) overlaps(s *slot, t *store.Task) bool {
 	crashed := slices.ContainsFunc(s.tasks, func(o *store.Task) bool {
 		return o.Replaces == s.incumbent.ID && tasklife.Started(o) && tasklife.Ended(o)
 	})
-	return h.startsFirst() || s.moving && h.interchangeable() && !crashed
+	if s.moving {
+		return h.startsFirst() || (h.interchangeable() || h.startsFirstByDefault()) && !crashed
+	}
+	return h.goesFirst(t)
 }
 
 // prepared reports whether the node of a successor has done all that it can before the incumbent stops. A removed node does no more.

@@ -270,7 +270,7 @@ func (l *Loop) batch(ctx context.Context, due map[string]bool, size int) (last s
 			d := decide(snapshot{
 				id: id, service: service, tasks: tasks, specs: tx.SpecsOf(id), nodes: nodes, serving: serving, failed: l.cfg.Failed,
 				maxTasks: l.quota.perService(), rules: l.rules, now: time.Now().UTC(),
-				view: tx.View, renewed: l.renewed, verdict: l.verdict(service),
+				view: tx.View, renewed: l.renewed, verdict: l.verdict(service), watched: l.cfg.Verdict != nil,
 			})
 			last = id
 			results[id] = result{service, len(tasks), d.wakeAt, d.full(), d.awaits}

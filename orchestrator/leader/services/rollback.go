@@ -7,6 +7,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/absence"
 	"github.com/meshd/meshd/orchestrator/images/registries"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
@@ -23,6 +24,8 @@ func (r *rollout) tooManyFailures() bool {
 // RolledBack begins the reason in the update status of a service whose update failed and was undone. It is still there when the rollback is
 // complete.
 const RolledBack = "update rolled back "
+
+const updatePaused = "update paused "
 
 // handleFailure pauses the update or rolls it back.
 func (w statusWriter) handleFailure(failed *store.Task, action swarm.FailureAction) {
@@ -42,7 +45,12 @@ func (w statusWriter) stopUpdate(why reasons.Update, reason string, action swarm
 		return
 	}
 	if action != swarm.UpdateFailureActionRollback || w.service.PreviousSpec == nil {
-		w.set(swarm.UpdateStatePaused, why, "update paused "+reason, nil)
+		why.Undoes = w.undoesByDefault() && (!why.FailedRequests || label.Value(w.service.Spec.Labels, label.UpdateErrors) == "")
+		message := updatePaused + reason
+		if why.Undoes {
+			message = reasons.UndoesText + reason
+		}
+		w.set(swarm.UpdateStatePaused, why, message, nil)
 		return
 	}
 	why.RolledBack = true

@@ -65,6 +65,9 @@ func (u *updater) reconcileUpdate(slots []*slot, d *decision) {
 	status := u.status.current()
 	if status == nil {
 		u.completeChange(slots, d)
+	} else if status.State == swarm.UpdateStatePaused {
+		u.status.undo()
+		return
 	}
 	if status == nil || !inProgress(status.State) || u.followVerdict(slots, d) {
 		return
@@ -117,6 +120,7 @@ func (u *updater) retriesExhausted(s *slot) bool {
 // surveySlots determines the progress of the update.
 func (u *updater) surveySlots(slots []*slot, status *swarm.UpdateStatus, d *decision) rollout {
 	r := rollout{config: updateConfig(u.service, status.State), rollback: status.State == swarm.UpdateStateRollbackStarted, total: len(slots)}
+	r.config.Monitor = u.trialTime(r.config.Monitor)
 	if status.StartedAt != nil {
 		r.started = *status.StartedAt
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
@@ -44,11 +45,11 @@ type Verdict struct {
 	Untested bool
 }
 
-// Judged reports whether a service is in an update that its responses decide on.
+// Judged reports whether a service is in an update that its responses decide on: those in the proxy, or at its published ports.
 func Judged(s *store.Service) bool {
 	u, labels := s.UpdateStatus, s.Spec.Labels
 	return u != nil && u.State == swarm.UpdateStateUpdating && u.StartedAt != nil && s.UpdateVersion == s.SpecVersion && s.Hold == nil &&
-		s.OnErrors() != label.ErrorsOff && elastic.Proxied(labels)
+		s.OnErrors() != label.ErrorsOff && (elastic.Proxied(labels) || s.Data.Guarded && protocol.UsesIngress(s.Spec.EndpointSpec))
 }
 
 // onBroken returns what a broken version leads to, as a value of label.UpdateErrors.
@@ -70,9 +71,20 @@ func (c *cycle) heldByVerdict() bool {
 	return c.mayBeBroken() || (c.verdict.Failed || c.verdict.Wait) && c.service.OnErrors() != label.ErrorsWarn
 }
 
-// keepsLastOld reports whether the next task to be replaced is the last old one, and stays until the new ones have had enough requests.
-func (h *handovers) keepsLastOld() bool {
-	if !h.verdict.Untested || h.onBroken() == label.ErrorsWarn {
+// trialTime returns how long new tasks are monitored. A project skips that time for a single healthy replica, unless it has requests.
+func (c *cycle) trialTime(monitor time.Duration) time.Duration {
+	if c.verdict.Untested && monitor < time.Second && label.InProject(c.template.ContainerSpec) {
+		return defaultMonitor
+	}
+	return monitor
+}
+
+// keepsLastOld reports whether the next task to be replaced is the last old one, and stays while the new ones are monitored. With the
+// default order it always does, and otherwise until they have had enough requests.
+func (h *handovers) keepsLastOld(d *decision) bool {
+	config := updateConfig(h.service, swarm.UpdateStateUpdating)
+	byDefault := h.startsFirstByDefault() && !h.rollingBack() && config.FailureAction != swarm.UpdateFailureActionContinue
+	if !byDefault && (!h.verdict.Untested || h.onBroken() == label.ErrorsWarn) {
 		return false
 	}
 	old, firstNew := -h.stopped, time.Time{}
@@ -85,12 +97,17 @@ func (h *handovers) keepsLastOld() bool {
 			old++
 		}
 	}
-	return old == 1 && firstNew.Add(updateConfig(h.service, swarm.UpdateStateUpdating).Monitor).After(h.now)
+	end := firstNew.Add(h.trialTime(config.Monitor))
+	if old != 1 || !end.After(h.now) {
+		return false
+	}
+	d.wake(end)
+	return true
 }
 
 // followVerdict acts on the verdict, and reports whether that has stopped the update.
 func (u *updater) followVerdict(slots []*slot, d *decision) bool {
-	if Judged(u.service) {
+	if u.watched && Judged(u.service) {
 		d.wake(u.now.Add(verdictPoll))
 	}
 	action := u.service.OnErrors()

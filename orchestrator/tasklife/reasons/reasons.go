@@ -54,6 +54,8 @@ type Update struct {
 	Held, Missing bool `json:",omitempty"`
 	// RolledBack is set if a failure has undone the update, and Skipped if a rollback does not repeat a service that runs once.
 	RolledBack, Skipped bool `json:",omitempty"`
+	// Undoes is set while an update is paused, and about to be rolled back.
+	Undoes bool `json:",omitempty"`
 	// FailedRequests is set if responses have stopped the update, and TooFew if there were too few to judge it.
 	FailedRequests, TooFew bool `json:",omitempty"`
 	// NoRoom is set if new tasks could not start first.

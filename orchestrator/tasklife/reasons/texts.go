@@ -15,6 +15,9 @@ const UncheckedText, AwakeText, SurplusText = "needs a health check: ", "awake: 
 // ResultUnknownText is the error of a task with ResultUnknown.
 const ResultUnknownText = "the result is unknown, because its node has not returned"
 
+// UndoesText begins the message of a paused update with Undoes.
+const UndoesText = "update paused before its rollback, "
+
 // RolledBackText precedes the cause in the message of a rollback that a failure has begun, once it is complete.
 const RolledBackText = "rollback completed: "
 
@@ -84,6 +87,7 @@ func UpdateFromText(u *swarm.UpdateStatus) (r Update) {
 		Held:           u.State == swarm.UpdateStateUpdating && strings.HasPrefix(own, "waiting for "),
 		Missing:        strings.HasSuffix(own, " to be created"),
 		RolledBack:     strings.HasPrefix(own, "update rolled back "),
+		Undoes:         strings.HasPrefix(own, UndoesText),
 		Skipped:        own == "rollback completed; the service does not run again",
 		FailedRequests: strings.HasSuffix(own, "due to failed requests"),
 		TooFew:         strings.HasSuffix(text, "; too few requests to compare the versions"),

@@ -33,6 +33,7 @@ func TestHTTP(t *testing.T) {
 	t.Run("expiry", func(t *testing.T) { testExpiry(t, c.sub(t)) })
 	t.Run("binding", func(t *testing.T) { testBindingSecret(t, c.sub(t)) })
 	t.Run("bad version", func(t *testing.T) { testBadVersion(t, c.sub(t)) })
+	t.Run("broken versions", func(t *testing.T) { testBrokenVersions(t, c.sub(t)) })
 	t.Run("no lost request", func(t *testing.T) { testHTTPChanges(t, c.sub(t), nodes) })
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -13,15 +12,11 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/compose-spec/compose-go/v2/utils"
 	"github.com/moby/moby/api/types/mount"
-	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
-	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // apply deploys the specs, and waits for the result.
@@ -40,7 +35,6 @@ func (d *projectDeploy) apply(ctx context.Context, stack translate.Result) error
 		if err != nil {
 			return err
 		}
-		d.printInterruptions(stack.Specs, result.Changes)
 		if d.DryRun {
 			return stacks.ShowDryRun(d.cli, result.Plan)
 		}
@@ -65,31 +59,6 @@ func (d *projectDeploy) send(ctx context.Context, stack stacks.Specs, dryRun boo
 		err = errors.New(strings.ReplaceAll(err.Error(), "with --prune", "with --remove-orphans"))
 	}
 	return result, d.files.Locate(err)
-}
-
-// printInterruptions names the services that a deploy takes offline for a moment, although it need not.
-func (d *projectDeploy) printInterruptions(stack stacks.Specs, changes []rollout.Change) {
-	var names []string
-	for _, c := range changes {
-		name := d.local(c.Name)
-		old, next := d.deployed[name], stack.Services[name].ServiceSpec
-		replaced := c.Stored != nil && !reflect.DeepEqual(c.Stored.Spec.TaskTemplate, old.TaskTemplate)
-		if replaced && hasReplicas(old, 1) && hasReplicas(c.Stored.Spec, 1) && shouldStartFirst(next) {
-			names = append(names, name)
-		}
-	}
-	if len(names) > 0 {
-		fmt.Fprintf(d.cli.Err(), "Note: this update interrupts %s, because the only task stops before the new one starts. "+
-			"To avoid that, add \"deploy: {update_config: {order: start-first}}\".\n", strings.Join(names, ", "))
-	}
-}
-
-// shouldStartFirst reports whether a service has outside clients and no update order, and two of its tasks can run side by side.
-func shouldStartFirst(spec swarm.ServiceSpec) bool {
-	ports := spec.EndpointSpec.Ports
-	return (len(ports) > 0 || specs.HasRoute(spec.Labels)) && (spec.UpdateConfig == nil || spec.UpdateConfig.Order == "") &&
-		len(volumes.Exclusive(&spec)) == 0 &&
-		!slices.ContainsFunc(ports, func(p swarm.PortConfig) bool { return p.PublishMode == swarm.PortConfigPublishModeHost })
 }
 
 // orphans returns the services of the stack that the project does not have in any profile.

@@ -19,7 +19,7 @@ check "a preview builds" exits_with 2 'update config.*Image: .*first waits for d
 follow change-it-2
 web=$(running guestbook_web ID)
 echo 'CREATE INDEX ON entries (dya);' >migrations/003-index.sql
-check "a failed migration shows its log" exits_with 1 'rolled back because pre-start step.*"dya" does not exist' \
+check "a failed migration shows its log" exits_with 1 'paused because pre-start step.*"dya" does not exist' \
 	meshctl compose up --build --quiet
 check "the old tasks still run" prints "$web" running guestbook_web ID
 check "the history notes it" mentions "db, settings, web.*not rolled out" meshctl stack history guestbook
