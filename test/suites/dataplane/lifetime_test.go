@@ -287,12 +287,13 @@ func TestConnectionsWithSourceNATStay(t *testing.T) {
 	t.Parallel()
 	l := newLifetimeLab(t, 1)
 	defer l.blame()
-	for _, c := range l.tasks {
+	for _, c := range l.tasks { // with one port, connections to the virtual IP and to its task would be the same for that task
 		l.nft(c.ns, `add table inet t
 			add chain inet t in { type nat hook input priority 100; }; add rule inet t in tcp dport %[1]d snat ip to 198.51.100.7
 			add rule inet t in tcp dport %[1]d snat ip6 to 2001:db8:7::7
 			add chain inet t out { type nat hook postrouting priority 100; }
-			add rule inet t out tcp dport %[1]d masquerade to :1000-1999`, taskPort)
+			add rule inet t out ip daddr %[2]v tcp dport %[1]d masquerade to :2000-2999
+			add rule inet t out tcp dport %[1]d masquerade to :1000-1999`, taskPort, vips[0])
 		l.sh("ip", "netns", "exec", c.ns, "sysctl", "-qw", "net.netfilter.nf_conntrack_tcp_timeout_close_wait=3600") // for slow machines
 	}
 	for range 20 {
