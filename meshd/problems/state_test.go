@@ -204,7 +204,7 @@ func ofRelease(n *store.Node, version, capability string) *store.Node {
 func TestNodeTooOld(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.save(ofRelease(aNode("n1", "worker", "ready"), "0.7.0", "4"))
-		r.after(time.Minute)
+		r.after(time.Minute, "warning node_unencrypted|n1 is not encrypted")
 		for _, state := range []swarm.NodeState{"ready", "unknown", "down"} {
 			r.save(ofRelease(aNode("n1", "worker", state), "0.1.0~dev", "4"))
 			r.after(time.Minute, "error node_too_old|n1 is refused|(0.1.0~dev)|keep running|upgrade meshd on it, and reboot it")

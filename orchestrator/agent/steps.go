@@ -198,7 +198,8 @@ func (w *worker) noteProcess(process Process) {
 	exposed := process.Exposed[:min(len(process.Exposed), protocol.MaxExposed)]
 	w.agent.expose(w.assignment(), exposed)
 	w.setStatus(func(s *swarm.TaskStatus) {
-		w.found.Exposed, w.found.Checked = exposed, process.Checked && w.task.Spared
+		w.found.Exposed = exposed
+		w.found.Checked, w.found.Volumeless = w.task.Spared && process.Checked, w.task.Spared && !process.HasVolumes
 		s.ContainerStatus = &swarm.ContainerStatus{ContainerID: w.container.ID, PID: process.PID}
 		s.PortStatus.Ports = protocol.HostPorts(w.task.Endpoint)
 	})

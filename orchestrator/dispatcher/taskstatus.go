@@ -63,12 +63,15 @@ func reportableState(s swarm.TaskState) bool {
 
 // statusOf returns the stored status of a task, as far as mergeStatus needs it.
 func statusOf(t *store.Task) protocol.StatusUpdate {
-	return protocol.StatusUpdate{TaskID: t.ID, Status: t.Status, Exposed: t.Exposed, Checked: t.Checked, Claim: t.Claim}
+	return protocol.StatusUpdate{
+		TaskID: t.ID, Status: t.Status, Exposed: t.Exposed, Checked: t.Checked, Volumeless: t.Volumeless, Claim: t.Claim,
+	}
 }
 
 // setStatus writes a result of mergeStatus into a task.
 func setStatus(t *store.Task, u protocol.StatusUpdate) {
-	t.Status, t.Exposed, t.Checked, t.Claim = u.Status, u.Exposed, u.Checked, u.Claim
+	t.Status, t.Exposed, t.Claim = u.Status, u.Exposed, u.Claim
+	t.Checked, t.Volumeless = u.Checked, u.Volumeless
 	t.SetReason(*cmp.Or(u.Reason, new(reasons.TaskFromText(u.Status))))
 	finishReload(t)
 }
@@ -77,7 +80,8 @@ func setStatus(t *store.Task, u protocol.StatusUpdate) {
 // of storedStatus.
 func mergeStatus(old, reported protocol.StatusUpdate) (next protocol.StatusUpdate, changed bool) {
 	next = reported
-	next.Exposed, next.Checked, next.Claim = old.Exposed, old.Checked || reported.Checked, old.Claim
+	next.Exposed, next.Claim = old.Exposed, old.Claim
+	next.Checked, next.Volumeless = old.Checked || reported.Checked, old.Volumeless || reported.Volumeless
 	if len(reported.Exposed) > 0 {
 		next.Exposed = reported.Exposed[:min(len(reported.Exposed), protocol.MaxExposed)]
 	}

@@ -223,7 +223,7 @@ type Assignment struct {
 	Standby bool `json:",omitempty"`
 	// Spared says that a running task whose health check fails is only reported. The leader withdraws that when its turn has come.
 	Spared bool `json:",omitempty"`
-	// Lingers says that the task only moves for a better balance, and so waits for its clients before it stops.
+	// Lingers says that the task moves for a better balance without having asked for it, and so waits for its clients before it stops.
 	Lingers bool `json:",omitempty"`
 	// LogLimit is the size of the task's log in bytes if neither its spec nor the engine limits that, or zero.
 	LogLimit int64 `json:",omitempty"`
@@ -394,8 +394,8 @@ type StatusUpdate struct {
 	Reason *reasons.Task `json:",omitempty"`
 	// Exposed are the TCP ports that the container's image names, the lowest first, at most MaxExposed. It is set once the task runs.
 	Exposed []uint16 `json:",omitempty"`
-	// Checked says that the container has a health check. It is set once a task that is Spared runs.
-	Checked bool `json:",omitempty"`
+	// Checked and Volumeless are those of store.Task. They are set once a task that is Spared runs.
+	Checked, Volumeless bool `json:",omitempty"`
 	// Marks are those of the volumes that the task writes to, unless its assignment has them. They are set once it starts.
 	Marks mark.Set `json:",omitempty"`
 	// Kept has the marks of the kept volumes that the node has found to have data.

@@ -41,8 +41,8 @@ type Task struct {
 	RestartedAt []time.Time `json:",omitempty"`
 	// Failures counts the tasks of the slot that have failed in a row before this one, soon after their start.
 	Failures uint8 `json:",omitempty"`
-	// Checked is set if the container has a health check.
-	Checked bool `json:",omitempty"`
+	// Checked is set if the container has a health check, and Volumeless if its image declares no volume.
+	Checked, Volumeless bool `json:",omitempty"`
 	// Ejected is set while a running task gets no connections, because its health check fails. Evicted lets its node end it for that.
 	Ejected, Evicted bool `json:",omitempty"`
 

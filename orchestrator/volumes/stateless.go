@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
@@ -19,7 +20,9 @@ func Stateless(s *store.Service) bool {
 	if !s.Data.Guarded || c == nil || !protocol.UsesIngress(spec.EndpointSpec) && !label.AsksHTTP(spec.Labels) {
 		return false
 	}
-	writable := func(m mount.Mount) bool { return !m.ReadOnly && m.Type != mount.TypeTmpfs }
+	writable := func(m mount.Mount) bool {
+		return !m.ReadOnly && m.Type != mount.TypeTmpfs || strings.HasPrefix(m.Target, label.WritableFiles)
+	}
 	own := label.IsOn(spec.Labels[label.StableIP]) || label.IsOn(spec.Labels[label.Fence]) ||
 		spec.Labels[label.Primary]+c.Labels[label.Devices] != "" || len(protocol.HostPorts(spec.EndpointSpec)) > 0
 	onHost := slices.ContainsFunc(spec.TaskTemplate.Networks, func(n swarm.NetworkAttachmentConfig) bool {

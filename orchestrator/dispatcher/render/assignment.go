@@ -21,7 +21,6 @@ import (
 func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	out := protocol.Assignment{Task: v.JoinTask(t), Beside: t.Beside, WayOut: t.WayOut, Fenced: t.Fenced, Standby: tasklife.In(t, tasklife.Standby)}
 	out.Early, out.Claim, out.OldPorts = tasklife.In(t, tasklife.Standby|tasklife.Waiting), t.Claim, t.OldPorts
-	out.Lingers = t.MovesTo != "" && !t.Displaced && placement.Open(v.Node(t.NodeID))
 	for i, a := range out.Task.NetworksAttachments {
 		out.Task.NetworksAttachments[i].Network = networkReference(a.Network)
 	}
@@ -32,6 +31,7 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	if s := v.Service(t.ServiceID); s != nil {
 		out.ServiceName, out.Service = s.Spec.Name, Annotations(s, t)
 		out.Endpoint, out.Exclusive = withTaskPorts(s, t), exclusive(s)
+		out.Lingers = t.MovesTo != "" && !t.Displaced && s.Spec.Labels[label.Rebalance] == "" && placement.Open(v.Node(t.NodeID))
 		out.Watch, out.Inherits = volumes.WatchOf(v, t), t.Inherits
 		if t.Hook() {
 			out.Endpoint, out.Exclusive = nil, false

@@ -3,12 +3,14 @@ package scheduler
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -49,6 +51,8 @@ type Loop struct {
 	unplaced   map[string]bool
 	pins       map[string]*pin
 	rejections rejections
+	// sole caches soleNode.
+	sole map[version]*node
 	// homes holds where the data of the tasks in the current batch is, by task ID.
 	homes map[string]home
 	// founders holds the service of each company that has got a node in the current batch.
@@ -90,7 +94,7 @@ func (l *Loop) Reset(v *store.View) {
 	l.services, l.grants = make(map[string]publishedPorts, len(services)), v.Stacks()
 	l.pending, l.unschedulable, l.queue = map[string]*store.Task{}, map[string]*store.Task{}, nil
 	l.priorities, l.unplaced, l.pins, l.rejections = map[string]priority{}, map[string]bool{}, map[string]*pin{}, rejections{}
-	l.balance, l.batchSize = newBalance(), control.MaxBatch
+	l.balance, l.sole, l.batchSize = newBalance(), map[version]*node{}, control.MaxBatch
 	l.underPolicy = map[version]bool{}
 	if c := v.Cluster(); c != nil {
 		l.defaultLog = c.Spec.TaskDefaults.LogDriver
@@ -147,6 +151,7 @@ func (l *Loop) Observe(e store.Event) {
 			delete(l.underPolicy, v)
 			delete(l.reservations, v)
 			delete(l.rejections, v)
+			delete(l.sole, v)
 			l.indexes.forget(v)
 		}
 	case *store.Service:
@@ -169,8 +174,11 @@ func (l *Loop) Observe(e store.Event) {
 
 func (l *Loop) observeNode(o *store.Node, gone bool) {
 	l.retryUnschedulable = true
-	l.balance.nodesChanged = true
+	clear(l.sole)
 	n := l.nodes[o.ID]
+	l.balance.nodesChanged = true
+	l.balance.nodeOpened = l.balance.nodeOpened ||
+		placement.Open(o) && (n == nil || !placement.Open(n.Node) || !maps.Equal(n.Spec.Labels, o.Spec.Labels))
 	switch {
 	case n == nil:
 		n = newNode(o)
@@ -197,6 +205,7 @@ func (l *Loop) observeTask(old, t *store.Task) {
 		}
 	}
 	if old != nil && old.MovesTo != t.MovesTo && l.nodes[old.MovesTo] != nil { // the move was given up
+		delete(l.rejections[versionOf(t)], t.Slot)
 		for range maxFailures {
 			l.nodes[old.MovesTo].recordFailure(versionOf(t), t.UpdatedAt)
 		}

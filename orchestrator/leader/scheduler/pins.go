@@ -56,7 +56,7 @@ func (l *Loop) holdRoom(v *store.View) {
 	if len(l.unplaced) == 0 {
 		return
 	}
-	s := survey{Loop: l, view: v, locator: volumes.NewLocator(v), sole: map[version]*node{}}
+	s := survey{Loop: l, view: v, locator: volumes.NewLocator(v)}
 	var all []*pin
 	for id := range l.unplaced {
 		pins, waits := s.pinsOf(id)
@@ -90,8 +90,6 @@ type survey struct {
 	*Loop
 	view    *store.View
 	locator volumes.Locator
-	// sole caches soleNode.
-	sole map[version]*node
 }
 
 // slotID identifies a slot within its service.
@@ -170,16 +168,12 @@ func (s survey) pinnedTo(service *store.Service, t *store.Task) *node {
 }
 
 // soleNode returns the only node that the rules of a version allow, whatever its state, or nil.
-func (s survey) soleNode(v version) *node {
-	n, known := s.sole[v]
-	if !known {
-		n = s.onlyNodeFor(s.requirements(v).rules)
-		s.sole[v] = n
+func (l *Loop) soleNode(v version) (only *node) {
+	if n, known := l.sole[v]; known {
+		return n
 	}
-	return n
-}
-
-func (l *Loop) onlyNodeFor(rules placement.Rules) (only *node) {
+	defer func() { l.sole[v] = only }()
+	rules := l.requirements(v).rules
 	for _, n := range l.nodes {
 		if !rules.Allow(n.Node) {
 			continue

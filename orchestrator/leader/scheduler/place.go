@@ -91,7 +91,7 @@ func (l *Loop) placeOne(t *store.Task, g *group) result {
 	if r.reason == "" || !g.inProject || g.reservation.MemoryBytes == 0 {
 		return r
 	}
-	if t.NodeID == "" && !l.homes[t.ID].Required && l.onlyNodeFor(g.rules) == nil {
+	if t.NodeID == "" && !l.homes[t.ID].Required && l.soleNode(g.version) == nil {
 		return r
 	}
 	req := *g.requirements

@@ -51,8 +51,8 @@ type balance struct {
 	// due holds the time of the next check by service. next is not later than any of them, or zero if there is none.
 	due  map[string]time.Time
 	next time.Time
-	// nodesChanged makes all services due.
-	nodesChanged bool
+	// nodesChanged makes the services with the label due, and nodeOpened all others too.
+	nodesChanged, nodeOpened bool
 	// leaving holds the target of each task that is moving.
 	leaving map[string]string
 }
@@ -110,8 +110,10 @@ func (l *Loop) rebalance(ctx context.Context, now time.Time) (time.Time, error) 
 		return b.next, nil
 	}
 	if b.nodesChanged {
-		for id := range b.asks {
-			b.checkAt(id, now)
+		for id, asks := range b.asks {
+			if asks || b.nodeOpened {
+				b.checkAt(id, now)
+			}
 		}
 	}
 	var again time.Time
@@ -127,7 +129,7 @@ func (l *Loop) rebalance(ctx context.Context, now time.Time) (time.Time, error) 
 		}
 		again = control.Earlier(again, b.due[id])
 	}
-	b.next, b.nodesChanged = again, false
+	b.next, b.nodesChanged, b.nodeOpened = again, false, false
 	return again, nil
 }
 
@@ -171,7 +173,7 @@ func (l *Loop) chooseMove(v *store.View, id string, now time.Time) (*store.Task,
 	b, nodes := balancer{requirements: req, now: now, unchangedSince: now.Add(-rest)}, slices.Collect(maps.Keys(l.indexFor(req).keys))
 	single := elastic.Replicas(&s.Spec) == 1
 	from, to := b.findMove(nodes, req.preferences)
-	if single && startsFirst(s) {
+	if single && startsFirst(s, tasks[0]) {
 		from, to = b.evenOut(l.nodes[tasks[0].NodeID], nodes)
 	}
 	if to == nil || !asks && (b.tasksOn(to) > 0 || b.tasksOn(from) < 2) {
@@ -189,16 +191,17 @@ func (l *Loop) chooseMove(v *store.View, id string, now time.Time) (*store.Task,
 	return &next, time.Time{}
 }
 
-func startsFirst(s *store.Service) bool {
-	return cmp.Or(cmp.Or(s.Spec.UpdateConfig, &swarm.UpdateConfig{}).Order, volumes.DefaultOrder(s)) == swarm.UpdateOrderStartFirst
+func startsFirst(s *store.Service, t *store.Task) bool {
+	asked := cmp.Or(s.Spec.UpdateConfig, &swarm.UpdateConfig{}).Order
+	return asked == swarm.UpdateOrderStartFirst || t.Volumeless && volumes.DefaultOrder(s) == swarm.UpdateOrderStartFirst
 }
 
 // returns reports whether a task may move without label.Rebalance: it shares its node with a sibling, has a health check, and its
-// container has no files of an earlier one.
+// container has no volume and no files of an earlier one.
 func (l *Loop) returns(v *store.View, t *store.Task) bool {
 	n, earlier := l.nodes[t.NodeID], v.Task(t.Inherits)
 	kept := t.Inherits != "" && (earlier == nil || earlier.NodeID == t.NodeID)
-	return n != nil && n.byService[t.ServiceID] > 1 && t.Checked && !kept
+	return n != nil && n.byService[t.ServiceID] > 1 && t.Checked && t.Volumeless && !kept
 }
 
 // settled reports whether all tasks of a service run as they should, and since when.

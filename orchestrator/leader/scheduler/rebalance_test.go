@@ -202,6 +202,7 @@ func TestReplicasReturnByDefault(t *testing.T) {
 	}{
 		"stateless":       {func(*store.Service, *store.Task) {}, 1},
 		"no health check": {func(_ *store.Service, t *store.Task) { t.Checked = false }, 0},
+		"image's volume":  {func(_ *store.Service, t *store.Task) { t.Volumeless = false }, 0},
 		"no port":         {func(s *store.Service, _ *store.Task) { s.Spec.EndpointSpec = nil }, 0},
 		"data":            {func(s *store.Service, _ *store.Task) { s.Data.Kept = []string{"x"} }, 0},
 		"kept container":  {func(_ *store.Service, t *store.Task) { t.Inherits = "earlier" }, 0},
@@ -220,7 +221,7 @@ func TestReplicasReturnByDefault(t *testing.T) {
 				s.Data.Guarded = true
 				for _, old := range tx.Tasks() {
 					task := *old
-					task.Checked = true
+					task.Checked, task.Volumeless = true, true
 					c.change(&s, &task)
 					tx.Update(&task)
 				}

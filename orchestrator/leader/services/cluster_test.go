@@ -30,7 +30,8 @@ type testCluster struct {
 	// failingVersion is the version of the template whose tasks fail when they start.
 	failingVersion uint64
 	// unprepared is the state in which new tasks stay instead of becoming ready, or "".
-	unprepared swarm.TaskState
+	unprepared     swarm.TaskState
+	imageHasVolume bool
 	// jobsHang keeps the tasks of jobs from completing.
 	jobsHang bool
 	// agentsPaused stops the agents.
@@ -127,7 +128,7 @@ func (cl *testCluster) agents() {
 				n.Status.State = swarm.TaskStateRunning
 			}
 			if n.Status.State != t.Status.State {
-				n.Status.Timestamp = time.Now()
+				n.Status.Timestamp, n.Volumeless = time.Now(), !cl.imageHasVolume
 				tx.Update(&n)
 			}
 		}

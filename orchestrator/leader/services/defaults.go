@@ -2,6 +2,7 @@ package services
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
@@ -40,23 +42,47 @@ func (c *cycle) startsFirstByDefault() bool {
 	return c.givenConfig().Order == "" && volumes.DefaultOrder(c.service) == swarm.UpdateOrderStartFirst
 }
 
-// goesFirst reports whether t starts before the task that it replaces on its node stops. One that takes over the files of that container,
-// as in a restart of a project, does so only if the service asks for it.
-func (c *cycle) goesFirst(t *store.Task) bool {
-	return c.startsFirst() || c.startsFirstByDefault() && t.Inherits == ""
+// mayOverlap reports whether a running task gets a successor beside it although the service has not asked for that. An image's volume may
+// be empty until its task stops, as that of Redis.
+func (c *cycle) mayOverlap(old *store.Task) bool { return old.Volumeless && c.startsFirstByDefault() }
+
+// goesFirst reports whether t starts before the incumbent of its slot stops. One that takes over the files of that container, as in a
+// restart of a project, does so only if the service asks for it.
+func (c *cycle) goesFirst(s *slot, t *store.Task) bool {
+	return c.startsFirst() || c.mayOverlap(s.incumbent) && t.Inherits == ""
 }
 
 // undoesByDefault reports whether an update that fails now is rolled back after its pause.
 func (c *cycle) undoesByDefault() bool {
 	s := c.service
-	if c.givenConfig().FailureAction != "" || s.PreviousSpec == nil || !volumes.Stateless(s) || c.stackHasData() || !c.canRestore() {
+	if c.givenConfig().FailureAction != "" || s.PreviousSpec == nil || !volumes.Stateless(s) {
+		return false
+	}
+	if c.mayHaveMigrated() || !c.previousRuns() || !c.canRestore() {
 		return false
 	}
 	return c.replacesReplicas() || !slices.Equal(portsOf(s.PreviousSpec), portsOf(&s.Spec)) // old tasks may not listen at new ports
 }
 
-// stackHasData reports whether a service of the stack writes to a volume. The new version may have migrated such a database.
-func (c *cycle) stackHasData() bool {
+// previousRuns reports whether the previous spec is that of the old tasks. After a failed update or a scale command, it is not.
+func (c *cycle) previousRuns() bool {
+	previous := c.service.PreviousSpec.TaskTemplate
+	for _, spec := range c.specs {
+		runs := slices.ContainsFunc(c.tasks, func(t *store.Task) bool { return t.SpecVersion == spec.Number && tasklife.Wanted(t) })
+		if runs && spec.Number != c.service.SpecVersion && !reflect.DeepEqual(spec.Template, previous) {
+			return false
+		}
+	}
+	return !reflect.DeepEqual(*c.template, previous)
+}
+
+// mayHaveMigrated reports whether the new version may have changed a database: it comes after a hook or a job, or a service of its stack
+// writes to a volume.
+func (c *cycle) mayHaveMigrated() bool {
+	afterJob := slices.ContainsFunc(order.Dependencies(c.service), func(d order.Dependency) bool { return d.Condition == order.Completed })
+	if afterJob || c.service.Spec.Labels[label.PreStart] != "" {
+		return true
+	}
 	return c.service.Stack() != "" && slices.ContainsFunc(c.view.ServicesOf(c.service.Stack()), func(o *store.Service) bool {
 		return volumes.Has(o) || slices.ContainsFunc(volumes.Writable(&o.Spec.TaskTemplate), isVolume)
 	})

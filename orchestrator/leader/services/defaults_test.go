@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -33,25 +34,84 @@ func TestDefaultOrder(t *testing.T) {
 		change   func(*swarm.ServiceSpec)
 		survives bool
 	}{
-		"nothing set":    {func(*swarm.ServiceSpec) {}, true},
-		"only a delay":   {func(s *swarm.ServiceSpec) { s.UpdateConfig = &swarm.UpdateConfig{Delay: time.Second} }, true},
-		"stop-first":     {func(s *swarm.ServiceSpec) { s.UpdateConfig = &swarm.UpdateConfig{Order: swarm.UpdateOrderStopFirst} }, false},
-		"no port":        {func(s *swarm.ServiceSpec) { s.EndpointSpec = nil }, false},
-		"a bind mount":   {mounting(mount.Mount{Type: mount.TypeBind, Source: "/srv"}), false},
-		"that is a file": {mounting(mount.Mount{Type: mount.TypeBind, Source: "/etc/x", ReadOnly: true}), true},
+		"nothing set":  {func(*swarm.ServiceSpec) {}, true},
+		"only a delay": {func(s *swarm.ServiceSpec) { s.UpdateConfig = &swarm.UpdateConfig{Delay: time.Second} }, true},
+		"stop-first":   {func(s *swarm.ServiceSpec) { s.UpdateConfig = &swarm.UpdateConfig{Order: swarm.UpdateOrderStopFirst} }, false},
+		"no port":      {func(s *swarm.ServiceSpec) { s.EndpointSpec = nil }, false},
+		"a bind mount": {mounting(mount.Mount{Type: mount.TypeBind, Source: "/srv"}), false},
+		"read-only":    {mounting(mount.Mount{Type: mount.TypeBind, Source: "/etc/x", ReadOnly: true}), true},
 	} {
 		runCluster(t, func(cl *testCluster) {
 			cl.deployStateless(1, c.change)
+			first := cl.tasks(running)[0].ID
 			cl.update(forceUpdate)
 			cl.advance(3 * time.Second)
 			cl.endTask(cl.tasks(func(t *store.Task) bool { return running(t) && t.SpecVersion == 2 })[0], swarm.TaskStateFailed)
 			cl.advance(time.Minute)
-			first := cl.tasks(atVersion(1))
-			if survives := len(first) == 1 && running(first[0]); survives != c.survives || !Paused(cl.service()) {
+			survives := len(cl.tasks(func(t *store.Task) bool { return t.ID == first && running(t) })) == 1
+			if survives != c.survives || survives && !Paused(cl.service()) {
 				t.Errorf("%s: the old task survives: %t, and the update is %+v", name, survives, cl.service().UpdateStatus)
 			}
 		})
 	}
+}
+
+func TestVolumeOfTheImageHasOneWriter(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.imageHasVolume = true
+		cl.deployStateless(1, func(*swarm.ServiceSpec) {})
+		cl.update(forceUpdate)
+		for range 100 {
+			if cl.advance(100 * time.Millisecond); len(cl.tasks(running)) > 1 {
+				t.Fatal("two tasks run")
+			}
+		}
+		cl.expect(1, "updated", func(t *store.Task) bool { return running(t) && t.SpecVersion == 2 })
+	})
+}
+
+func TestRepeatedFailuresLeaveTheGoodVersion(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.deployStateless(1, func(s *swarm.ServiceSpec) {
+			s.TaskTemplate.ContainerSpec.Labels = map[string]string{label.Compose: "web"}
+		})
+		good := cl.tasks(running)[0].ID
+		for version := range uint64(3) {
+			cl.update(func(s *swarm.ServiceSpec) {
+				forceUpdate(s)
+				s.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: "broken", Labels: s.TaskTemplate.ContainerSpec.Labels}
+			})
+			cl.advance(time.Second)
+			cl.do(func(tx *store.Tx) {
+				for _, old := range tx.Tasks() {
+					next := *old
+					next.Status.ContainerStatus = &swarm.ContainerStatus{}
+					tx.Update(&next)
+				}
+			})
+			cl.verdict.Store(&Verdict{Broken: version == 2})
+			if version < 2 {
+				cl.endTask(cl.tasks(func(t *store.Task) bool { return running(t) && t.SpecVersion > 1 })[0], swarm.TaskStateFailed)
+			}
+			cl.advance(time.Minute)
+			if now := cl.tasks(running); len(now) != 1 || now[0].ID != good {
+				t.Fatalf("after attempt %d, the first task does not run alone: %+v", version, cl.service().UpdateStatus)
+			}
+		}
+	})
+}
+
+func TestDisplacedTaskDoesNotWaitForever(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.deployStateless(2, func(*swarm.ServiceSpec) {})
+		displaced := *cl.tasks(running)[0]
+		displaced.Displaced, cl.unprepared = true, swarm.TaskStatePreparing
+		cl.do(func(tx *store.Tx) { tx.Update(&displaced) })
+		cl.advance(20 * time.Second)
+		cl.expect(2, "running", running)
+		cl.advance(20 * time.Second)
+		cl.expect(1, "running", running)
+	})
 }
 
 func mounting(m mount.Mount) func(*swarm.ServiceSpec) {

@@ -118,7 +118,8 @@ func TestTaskMovesInUpdateOrder(t *testing.T) {
 				cl.nodes(2)
 				cl.createService(replicas(2), tc.change)
 				cl.advance(time.Second)
-				old := cl.tasks(running)[0]
+				old := cl.tasks(func(t *store.Task) bool { return t.NodeID == "n1" })[0]
+				cl.next = 0 // the next task goes to n2
 				cl.moveTo(old, "n2")
 				for range 20 {
 					cl.advance(100 * time.Millisecond)

@@ -1,13 +1,14 @@
 package services
 
 import (
-	"github.com/moby/moby/api/types/swarm"
+	"time"
 
-	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -43,9 +44,15 @@ func (e *evictor) mustReplace(t *store.Task) bool {
 // moves reports whether a running task leaves its node by a handover: the node is drained or shuts down, or the scheduler found an
 // emptier one.
 func (e *evictor) moves(t *store.Task) bool {
+	if t.Displaced && !leavesBy(t).After(e.now) {
+		return false
+	}
 	mustLeave := placement.Draining(e.nodes[t.NodeID]) || e.rebalanced(t)
 	return mustLeave && e.service.Spec.Mode.Replicated != nil && !e.runsOnce() && e.restarts.mayRestart(t) && !e.data.stays(t)
 }
+
+// leavesBy returns when a displaced task stops even without a successor. That may need the very slot which waits for the room.
+func leavesBy(t *store.Task) time.Time { return t.UpdatedAt.Add(30 * time.Second) }
 
 // rebalanced reports whether a task has to move only because the scheduler found an emptier
 // node for it.

@@ -57,7 +57,7 @@ func (h *handovers) superfluous(s *slot, t *store.Task) bool {
 // handOver returns the next step from the slot's incumbent to its successor t. The step is empty if they wait.
 func (h *handovers) handOver(s *slot, t *store.Task, d *decision) step {
 	switch due := h.launcher.delayEnd(s, t); {
-	case h.isOptional(s) && (stuck(t) || tasklife.Failed(t) || tasklife.Unhealthy(t)):
+	case h.isOptional(s) && (stuck(t) || tasklife.Failed(t) || tasklife.Unhealthy(t) || t.NodeID == s.incumbent.NodeID):
 		return step{update: []*store.Task{staying(s.incumbent)}}
 	case tasklife.Ended(t):
 		d.wake(h.launcher.startAt(s, t)) // it keeps the slot until then
@@ -76,7 +76,7 @@ func (h *handovers) handOver(s *slot, t *store.Task, d *decision) step {
 		}
 	case h.prepared(t):
 		w := statusWriter{h.cycle, d}
-		meant := h.startsFirst() || h.goesFirst(t) && !s.moving
+		meant := h.startsFirst() || h.goesFirst(s, t) && !s.moving
 		if status, why := w.current(), w.why(); meant && status != nil && inProgress(status.State) && !why.NoRoom {
 			why.NoRoom = true
 			w.set(status.State, why, status.Message+noRoom, nil)
@@ -141,9 +141,9 @@ func (h *handovers) overlaps(s *slot, t *store.Task) bool {
 		return o.Replaces == s.incumbent.ID && tasklife.Started(o) && tasklife.Ended(o)
 	})
 	if s.moving {
-		return h.startsFirst() || (h.interchangeable() || h.startsFirstByDefault()) && !crashed
+		return h.startsFirst() || (h.interchangeable() || h.mayOverlap(s.incumbent)) && !crashed
 	}
-	return h.goesFirst(t)
+	return h.goesFirst(s, t)
 }
 
 // prepared reports whether the node of a successor has done all that it can before the incumbent stops. A removed node does no more.

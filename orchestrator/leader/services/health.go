@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
@@ -22,15 +23,18 @@ const ailingPatience = time.Minute
 // replaceAiling ejects and evicts the tasks whose health checks fail, and undoes that for those that have recovered.
 func (r *restarts) replaceAiling(d *decision) {
 	var concerned []*store.Task
-	healthy, busy, replicas := false, false, 0
+	var healthySince time.Time
+	healthy, busy, evicting, replicas := false, false, false, 0
 	for _, t := range r.tasks {
 		if !tasklife.Wanted(t) {
 			continue
 		}
 		runs, ails := t.Status.State == swarm.TaskStateRunning, tasklife.Ailing(t)
-		recovered := runs && !ails && r.now.Sub(t.UpdatedAt) < ailingPatience // the next checks of its siblings may pass too
-		busy = busy || !runs && !stuck(t) || ails && t.Evicted || recovered
-		healthy, replicas = healthy || runs && !ails, replicas+1
+		if replicas++; runs && !ails {
+			healthy, healthySince = true, control.Earlier(healthySince, t.UpdatedAt)
+			busy = busy || r.now.Sub(t.UpdatedAt) < ailingPatience // the next checks of its siblings may pass too
+		}
+		busy, evicting = busy || !runs && !stuck(t), evicting || ails && t.Evicted
 		if runs && (ails || t.Ejected) {
 			concerned = append(concerned, t)
 		}
@@ -41,17 +45,15 @@ func (r *restarts) replaceAiling(d *decision) {
 		concerned = slices.Concat(concerned[:i], concerned[i+1:], concerned[i:i+1])
 	}
 	for _, t := range concerned {
-		next, due := *t, t.UpdatedAt.Add(ailingPatience)
+		next, due := *t, latest(t.UpdatedAt, healthySince).Add(ailingPatience)
 		switch {
 		case !tasklife.Ailing(t):
 			next.Evicted = false
-		case t.Evicted, replicas > 1 && !r.wouldRestart(t):
-		case !busy || healthy && t.Ejected && !due.After(r.now):
-			next.Evicted, busy = true, true
-		case t.Ejected && healthy:
-			d.wake(due)
+		case evicting, replicas > 1 && !r.wouldRestart(t):
+		case !busy || healthy && !due.After(r.now):
+			next.Evicted, evicting = true, true
 		case healthy:
-			d.wake(r.now.Add(ailingPatience))
+			d.wake(due)
 		}
 		next.Ejected = next.Evicted || tasklife.Ailing(t) && healthy && t.ID != primary
 		if next.Ejected != t.Ejected || next.Evicted != t.Evicted {

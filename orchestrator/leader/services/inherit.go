@@ -21,7 +21,7 @@ func (c *cycle) inherits(s *slot, version uint64) string {
 	if !c.service.Data.Guarded || !label.InProject(c.template.ContainerSpec) || tasklife.IsJob(c.service.Spec.Mode) {
 		return ""
 	}
-	i := slices.IndexFunc(s.tasks, tasklife.HadProcess)
+	i := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return tasklife.HadProcess(t) && !c.wasOutlived(t) })
 	if i < 0 || tasklife.In(s.tasks[i], tasklife.Rebalancing) {
 		return ""
 	}
@@ -35,6 +35,12 @@ func (c *cycle) inherits(s *slot, version uint64) string {
 		return last.ID
 	}
 	return cmp.Or(last.Inherits, last.ID)
+}
+
+// wasOutlived reports whether a successor has ended before the task that it was to replace.
+func (c *cycle) wasOutlived(t *store.Task) bool {
+	old := c.view.Task(t.Replaces)
+	return old != nil && tasklife.Ended(t) && (!tasklife.Ended(old) || old.Status.Timestamp.After(t.Status.Timestamp))
 }
 
 // containerOf returns what would make Compose create a new container for a version. New data in mounted files does not.

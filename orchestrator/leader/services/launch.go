@@ -99,7 +99,7 @@ func (l *launcher) newSuccessor(s *slot) *store.Task {
 	}
 	l.restarts.inheritCount(t, last)
 	t.DesiredState, t.Replaces = swarm.TaskStateReady, s.incumbent.ID
-	t.InPlace, t.Standby = !s.moving && !l.goesFirst(t), l.stableIP()
+	t.InPlace, t.Standby = !s.moving && !l.goesFirst(s, t), l.stableIP()
 	return t
 }
 

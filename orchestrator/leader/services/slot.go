@@ -186,6 +186,9 @@ func (r *reconciler) reconcileSlot(s *slot, fill bool, d *decision) {
 			s.incumbent, s.moving, s.withData = t, moving, withData
 		}
 	}
+	if s.moving && s.incumbent.Displaced {
+		d.wake(leavesBy(s.incumbent))
+	}
 	st := step{update: r.sortOut(s)}
 	s.changing = len(st.update) > 0
 	switch {
