@@ -90,15 +90,18 @@ func TestComposeUpOfSomeServices(t *testing.T) {
 	s.wantOf(0, "compose up --remove-orphans")
 }
 
-func TestComposeUpWarnsOfAnInterruption(t *testing.T) {
+func TestComposeUpKeepsTheNumberOfReplicas(t *testing.T) {
 	s := shopWithRegistry(t)
-	s.saveProject("web: {ports: ['80:80']}")
-	s.wantOf(1, "compose up --scale web=1 --wait-timeout 1", "timed out") // no task runs here
-	s.saveProject("web: {ports: ['80:80'], command: new}")
-	s.wantOf(2, "compose up --dry-run --scale web=1", "interrupts web")
-	s.wantOf(2, "compose up --dry-run --scale web=2", "!interrupts")
-	s.saveProject("web: {ports: ['81-83:80']}")
-	s.wantOf(2, "compose up --dry-run --scale web=1", "!interrupts")
+	s.saveFiles("compose.yaml", "name: shop\nservices: {web: {image: pg}}")
+	for _, step := range []struct {
+		flags string
+		want  uint64
+	}{{"--scale web=3", 3}, {"", 3}, {"--scale web=0", 0}, {"", 1}} {
+		s.wantOf(int(min(step.want, 1)), strings.TrimSpace("compose up --wait-timeout 1 "+step.flags)) // no task runs here
+		if got := *s.Control.Service("shop_web").Spec.Mode.Replicated.Replicas; got != step.want {
+			t.Fatalf("up %s: %d replicas, want %d", step.flags, got, step.want)
+		}
+	}
 }
 
 func TestStackDeployNamesCompose(t *testing.T) {

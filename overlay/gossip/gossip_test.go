@@ -111,12 +111,14 @@ func TestReach(t *testing.T) {
 
 // deafPort returns a port at which all packets are dropped.
 func deafPort(t *testing.T) netip.AddrPort {
-	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 79, 255, 1)})
+	var plain net.ListenConfig
+	plain.SetMultipathTCP(false) // such sockets take no filter
+	l, err := plain.Listen(t.Context(), "tcp", "127.79.255.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
-	raw, _ := l.SyscallConn()
+	raw, _ := l.(*net.TCPListener).SyscallConn()
 	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
 	raw.Control(func(fd uintptr) { err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll) })
 	if err != nil {

@@ -200,7 +200,7 @@ func TestNormalizeIsStable(t *testing.T) {
 	if twice, _ := json.Marshal(spec); string(once) != string(twice) {
 		t.Errorf("the second call of Normalize changed %s to %s", once, twice)
 	}
-	full, _ := json.Marshal(WithDefaults(spec))
+	full, _ := json.Marshal(WithDefaults(spec, swarm.UpdateOrderStopFirst))
 	if again, _ := json.Marshal(spec); string(again) != string(once) {
 		t.Errorf("WithDefaults changed its argument to %s", again)
 	}
