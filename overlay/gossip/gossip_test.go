@@ -120,7 +120,9 @@ func deafPort(t *testing.T) netip.AddrPort {
 	t.Cleanup(func() { l.Close() })
 	raw, _ := l.(*net.TCPListener).SyscallConn()
 	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-	raw.Control(func(fd uintptr) { err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll) })
+	raw.Control(func(fd uintptr) {
+		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -69,7 +69,7 @@ func Paused(service *store.Service) bool {
 }
 
 // updateConfig returns the configuration of an update, or of a rollback, with defaults
-// filled in. Order is only start-first if the service asks for that; defaults.go has the rest.
+// filled in. Order is only start-first if the service asks for that; order.go has the rest.
 func updateConfig(svc *store.Service, state swarm.UpdateState) swarm.UpdateConfig {
 	given := svc.Spec.UpdateConfig
 	if state == swarm.UpdateStateRollbackStarted {

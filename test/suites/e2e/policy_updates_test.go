@@ -77,7 +77,9 @@ func (b ballot) replaceTasks(services []string, round int) {
 	on := func(round int) string { return fmt.Sprintf("node.hostname==node%d", round%3+1) }
 	for _, name := range services {
 		args := []string{"service", "update", name, "--detach", "--force", "--update-monitor", "500ms"}
-		if !strings.HasPrefix(name, "voting_") {
+		if strings.HasPrefix(name, "voting_") {
+			args = append(args, "--update-order", "start-first") // the other flag would set stop-first
+		} else {
 			args = append(args, "--constraint-rm", on(round), "--constraint-add", on(round+1))
 		}
 		b.mustDocker("node1", args...)

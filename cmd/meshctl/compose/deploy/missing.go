@@ -25,7 +25,7 @@ func (o *Project) deployMissing(ctx context.Context, cli command.Cli, up UpOptio
 	up.Idle, up.NoDeps = up.Services, true
 	up.Services = slices.DeleteFunc(d.written.ServiceNames(), func(name string) bool {
 		spec, found := d.deployed[name]
-		return found && !hasReplicas(spec, 0) && (name == service || !slices.Contains(d.stopped, name)) || name == service && stopped.Is(&own)
+		return found && !isScaledToZero(spec) && (name == service || !slices.Contains(d.stopped, name)) || name == service && stopped.Is(&own)
 	})
 	return up.Services, o.upBeside(ctx, cli, up)
 }
@@ -39,7 +39,7 @@ func (o *Project) UpMissing(ctx context.Context, cli command.Cli, up UpOptions, 
 	var existing []string
 	up.Services, up.NoDeps = nil, true
 	for _, name := range d.written.ServiceNames() {
-		if spec, found := d.deployed[name]; found && (!hasReplicas(spec, 0) || stopped.Is(&spec)) {
+		if spec, found := d.deployed[name]; found && (!isScaledToZero(spec) || stopped.Is(&spec)) {
 			existing = append(existing, name)
 		} else {
 			up.Services = append(up.Services, name)

@@ -31,7 +31,7 @@ func (d *facts) translate() (translate.Result, error) {
 		}
 	}
 	for name, spec := range d.deployed {
-		if d.beside && !hasReplicas(spec, 0) && !slices.Contains(d.Services, name) {
+		if d.beside && !isScaledToZero(spec) && !slices.Contains(d.Services, name) {
 			for _, f := range stacks.FilesOf(spec.TaskTemplate.ContainerSpec) {
 				delete(stack.Objects, f.Object)
 			}

@@ -128,7 +128,7 @@ func (d *projectDeploy) choose(ctx context.Context, api client.APIClient, p *typ
 		} else if ended || stopped.Is(&s.Spec) {
 			d.stopped = append(d.stopped, name)
 		}
-		if slices.Contains(d.Idle, name) && !hasReplicas(s.Spec, 0) {
+		if slices.Contains(d.Idle, name) && !isScaledToZero(s.Spec) {
 			d.written = d.written.WithServicesDisabled(name)
 		}
 	}
@@ -157,7 +157,7 @@ func (d *facts) local(name string) string {
 	return strings.TrimPrefix(name, d.written.Name+"_")
 }
 
-func hasReplicas(spec swarm.ServiceSpec, n uint64) bool {
+func isScaledToZero(spec swarm.ServiceSpec) bool {
 	r := spec.Mode.Replicated
-	return r != nil && r.Replicas != nil && *r.Replicas == n
+	return r != nil && r.Replicas != nil && *r.Replicas == 0
 }
