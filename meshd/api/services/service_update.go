@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/deploy/history"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -25,7 +26,7 @@ import (
 type serviceChange struct {
 	deploy.Change
 	base uint64 // the service's version that the client has read
-	// unsized is set if the client has named no number of replicas.
+	// unsized is set if the client has named neither a number of replicas nor a range.
 	unsized bool
 }
 
@@ -57,7 +58,7 @@ func readServiceChange(w http.ResponseWriter, r *http.Request) (ch serviceChange
 	if err := spec.ValidateUpdate(&ch.Spec); err != nil {
 		return ch, err
 	}
-	ch.unsized = cmp.Or(ch.Spec.Mode.Replicated, &swarm.ReplicatedService{}).Replicas == nil
+	ch.unsized = cmp.Or(ch.Spec.Mode.Replicated, &swarm.ReplicatedService{}).Replicas == nil && ch.Spec.Labels[label.Scale] == ""
 	spec.Normalize(&ch.Spec)
 	return ch, nil
 }

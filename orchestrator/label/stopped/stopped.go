@@ -30,10 +30,10 @@ func Set(s *swarm.ServiceSpec, seconds *int) {
 	s.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64)}
 }
 
-// Replicas returns the number of replicas that a service has while it is not stopped. It is zero in other modes.
+// Replicas returns the number of replicas that a replicated service has while it is not stopped.
 func Replicas(s *swarm.ServiceSpec) uint64 {
 	if !Is(s) {
-		return *cmp.Or(cmp.Or(s.Mode.Replicated, &swarm.ReplicatedService{}).Replicas, new(uint64))
+		return *cmp.Or(cmp.Or(s.Mode.Replicated, &swarm.ReplicatedService{}).Replicas, new(uint64(1)))
 	}
 	text, _, _ := strings.Cut(s.Labels[label.Stopped], ",")
 	n, _ := strconv.ParseUint(text, 10, 32) // an invalid number counts as one

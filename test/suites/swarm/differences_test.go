@@ -41,6 +41,7 @@ var known = map[string][]string{
 	"a task without a network": {`task: \.NetworkSettings\.Networks\.(bridge\..*meshd|ingress\..*swarm) "<missing>"`},
 	"containers of a network":  {`\.Containers\.lb-`, `\.Peers\[\d\]\.Name`},
 	"defaults": {
+		`Config\.FailureAction: swarm "pause", meshd "<missing>"`, `Config\.Order: swarm "stop-first", meshd "(|start-first)"`,
 		`MaxAttempts: swarm "0", meshd "<missing>"`, `\.Ports\[\d\]\.IP: swarm "", meshd "<missing>"`,
 		`Ulimits: swarm "\[\]", meshd "<nil>"`, `Labels: swarm "<nil>", meshd "map\[\]"`,
 		`\.(Endpoint\.Spec|EndpointSpec)(: swarm "map\[\]"|\.Mode: swarm "<missing>", meshd "vip")`,
