@@ -148,7 +148,8 @@ func (n *Node) keepLocated(ctx context.Context) error {
 			}
 		}
 		next := rec.located(reply)
-		if missed++; next.NAT == protocol.NATOutbound && rec.NAT != next.NAT && missed < maxMissed {
+		missed++
+		if next.NAT == protocol.NATOutbound && rec.NAT != next.NAT && missed < maxMissed {
 			continue
 		}
 		tested, testedAt, missed = reply.From, time.Now(), 0

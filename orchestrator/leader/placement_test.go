@@ -63,7 +63,8 @@ func (o *outages) run(sameSize bool) {
 	o.generate(sameSize)
 	before := o.quiet()
 	for range 8 {
-		if o.step(); !sameSize {
+		o.step()
+		if !sameSize {
 			o.grow(o.workloads[o.rng.IntN(len(o.workloads))])
 		}
 	}
@@ -195,7 +196,8 @@ func (o *outages) setPower(node string, on bool) {
 	o.Logf("power of %s: %t", node, on)
 	o.do(func(tx *store.Tx) {
 		n := *tx.Node(node)
-		if n.Status.State = swarm.NodeStateReady; !on {
+		n.Status.State = swarm.NodeStateReady
+		if !on {
 			n.Status.State = swarm.NodeStateDown
 			for t := range tx.EachTaskOnNode(node) {
 				o.dead[t.ID] = tasklife.Started(t)
@@ -258,13 +260,15 @@ func (o *outages) quiet() placed {
 	}
 	changed := o.store.Changed()
 	<-time.After(10 * time.Minute)
-	if o.work(); o.store.Changed() != changed {
+	o.work()
+	if o.store.Changed() != changed {
 		o.Fatal("tasks keep moving")
 	}
 	now := o.running()
 	for _, w := range o.workloads {
 		for _, node := range now[w.name] {
-			if o.ran[w.name] = true; w.data && w.home == "" {
+			o.ran[w.name] = true
+			if w.data && w.home == "" {
 				w.home = node
 			} else if w.home != "" && w.home != node {
 				o.Fatalf("%+v runs on %s", *w, node)

@@ -20,7 +20,8 @@ func judgePlainNodes(q *inquiry) {
 			names = append(names, OfNode(n).Name)
 		}
 	}
-	if slices.Sort(names); len(names) > 0 {
+	slices.Sort(names)
+	if len(names) > 0 {
 		q.warn(OfCluster(), "old nodes", catalog.NodeUnencrypted,
 			"traffic to and from "+phrase.Some(names, namedTasks)+" is not encrypted, because meshd is of release 0.7 there",
 			"upgrade with `meshctl node upgrade`, or remove nodes that are gone").For = underWay

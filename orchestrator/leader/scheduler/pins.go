@@ -60,7 +60,8 @@ func (l *Loop) holdRoom(v *store.View) {
 	var all []*pin
 	for id := range l.unplaced {
 		pins, waits := s.pinsOf(id)
-		if all = append(all, pins...); !waits {
+		all = append(all, pins...)
+		if !waits {
 			delete(l.unplaced, id)
 		}
 	}

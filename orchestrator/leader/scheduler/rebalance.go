@@ -123,7 +123,8 @@ func (l *Loop) rebalance(ctx context.Context, now time.Time) (time.Time, error) 
 			if err != nil {
 				return now, err
 			}
-			if b.due[id] = at; at.IsZero() {
+			b.due[id] = at
+			if at.IsZero() {
 				delete(b.due, id)
 			}
 		}
@@ -138,7 +139,8 @@ func (l *Loop) rebalance(ctx context.Context, now time.Time) (time.Time, error) 
 func (l *Loop) moveOne(ctx context.Context, id string, now time.Time) (again time.Time, err error) {
 	var moving *store.Task
 	err = store.Transact(ctx, l.cfg.Store, l.cfg.Proposer, func(tx *store.Tx) error {
-		if moving, again = l.chooseMove(tx.View, id, now); moving != nil {
+		moving, again = l.chooseMove(tx.View, id, now)
+		if moving != nil {
 			tx.Update(moving)
 		}
 		return nil
@@ -291,7 +293,8 @@ func (b *balancer) findMove(nodes []*node, preferences []string) (from, to *node
 
 // evenOut returns the nodes between which a single replica should move, or nil if its node has not two tasks more than another.
 func (b *balancer) evenOut(own *node, nodes []*node) (from, to *node) {
-	if to = b.emptiest(nodes); own == nil || to == nil || len(b.preferences) > 0 || own.active-to.active < 2 {
+	to = b.emptiest(nodes)
+	if own == nil || to == nil || len(b.preferences) > 0 || own.active-to.active < 2 {
 		return nil, nil
 	}
 	return own, to

@@ -233,7 +233,8 @@ func TestReplicasReturnByDefault(t *testing.T) {
 				lost.NodeID, lost.DesiredState, lost.Status.State = "n2", swarm.TaskStateShutdown, swarm.TaskStateFailed
 				tx.Create(lost)
 			})
-			if cl.advance(stableTime - time.Second); len(cl.moving()) > 0 {
+			cl.advance(stableTime - time.Second)
+			if len(cl.moving()) > 0 {
 				t.Errorf("%s: a task moves to a node that has just come", name)
 			}
 			if moves := cl.completeMoves("web"); moves != c.moves {
@@ -280,10 +281,12 @@ func TestFailedMoveIsRepeatedMuchLater(t *testing.T) {
 		cl.nodes(2, 2, nil)
 		cl.advance(time.Minute)
 		cl.change(cl.moving()[0].ID, func(t *store.Task) { t.MovesTo = "" })
-		if cl.advance(failureWindow - time.Second); len(cl.moving()) > 0 {
+		cl.advance(failureWindow - time.Second)
+		if len(cl.moving()) > 0 {
 			t.Error("the move is repeated at once")
 		}
-		if cl.advance(time.Minute); len(cl.moving()) == 0 {
+		cl.advance(time.Minute)
+		if len(cl.moving()) == 0 {
 			t.Error("the move is never repeated")
 		}
 	})

@@ -62,7 +62,8 @@ func TestVolumeOfTheImageHasOneWriter(t *testing.T) {
 		cl.deployStateless(1, func(*swarm.ServiceSpec) {})
 		cl.update(forceUpdate)
 		for range 100 {
-			if cl.advance(100 * time.Millisecond); len(cl.tasks(running)) > 1 {
+			cl.advance(100 * time.Millisecond)
+			if len(cl.tasks(running)) > 1 {
 				t.Fatal("two tasks run")
 			}
 		}
@@ -148,7 +149,8 @@ func TestDefaultRollback(t *testing.T) {
 			for _, task := range cl.tasks(func(t *store.Task) bool { return running(t) && t.SpecVersion == 2 }) {
 				cl.endTask(task, swarm.TaskStateFailed)
 			}
-			if cl.advance(pauseBeforeUndo - time.Second); !Paused(cl.service()) {
+			cl.advance(pauseBeforeUndo - time.Second)
+			if !Paused(cl.service()) {
 				t.Errorf("%s: Docker's client would not see the failure: %+v", name, cl.service().UpdateStatus)
 			}
 			cl.advance(time.Minute)

@@ -30,7 +30,8 @@ func (r *restarts) replaceAiling(d *decision) {
 			continue
 		}
 		runs, ails := t.Status.State == swarm.TaskStateRunning, tasklife.Ailing(t)
-		if replicas++; runs && !ails {
+		replicas++
+		if runs && !ails {
 			healthy, healthySince = true, control.Earlier(healthySince, t.UpdatedAt)
 			busy = busy || r.now.Sub(t.UpdatedAt) < ailingPatience // the next checks of its siblings may pass too
 		}
@@ -76,7 +77,8 @@ func serveUnhealthy(tasks []*store.Task, d *decision) {
 	for _, t := range tasks {
 		if tasklife.Unhealthy(t) && tasklife.Wanted(t) && tasklife.Serves(t) == healthy {
 			next := *t
-			if next.Status.Message = tasklife.ServesUnhealthy; healthy {
+			next.Status.Message = tasklife.ServesUnhealthy
+			if healthy {
 				next.Status.Message = string(swarm.TaskStateStarting)
 			}
 			next.SetReason(t.Why() ^ reasons.ServesUnhealthy)

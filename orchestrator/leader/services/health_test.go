@@ -60,7 +60,8 @@ func TestRepeatedFailuresBackOff(t *testing.T) {
 	for _, state := range []swarm.TaskState{swarm.TaskStateFailed, swarm.TaskStateRejected} {
 		runCluster(t, func(cl *testCluster) {
 			cl.nodes(1)
-			if cl.failingVersion = 1; state == swarm.TaskStateRejected {
+			cl.failingVersion = 1
+			if state == swarm.TaskStateRejected {
 				cl.unprepared = state
 			}
 			cl.createService(replicas(1), nil)
@@ -72,7 +73,8 @@ func TestRepeatedFailuresBackOff(t *testing.T) {
 			}
 			cl.failingVersion, cl.unprepared = 0, ""
 			cl.do(func(tx *store.Tx) { tx.Update(new(*tx.Services()[0])) }) // as for new credentials
-			if cl.advanceInSteps(3*defaultDelay, time.Second); len(cl.tasks(running)) != 1 {
+			cl.advanceInSteps(3*defaultDelay, time.Second)
+			if len(cl.tasks(running)) != 1 {
 				t.Errorf("after tasks were %s, a change of the service does not end the backoff", state)
 			}
 		})

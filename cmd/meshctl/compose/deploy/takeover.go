@@ -125,7 +125,8 @@ func (d *projectDeploy) rehearse(ctx context.Context, move project.Move, stack t
 	err := ask(ctx, d.cli, project.CallCheck, move, nil)
 	if err == nil && !d.DryRun {
 		var result stacks.Result
-		if result, err = d.send(ctx, stack.Specs, true); err == nil {
+		result, err = d.send(ctx, stack.Specs, true)
+		if err == nil {
 			err = checkFit(result.Plan)
 		}
 	}
