@@ -58,8 +58,10 @@ type Loop struct {
 	// founders holds the service of each company that has got a node in the current batch.
 	founders map[*volumes.Company]string
 	mover    *mover
-	// agesAt is when the age of a backup in the error of a task is no longer true, or zero.
-	agesAt time.Time
+	// recheckAt is when waiting tasks are tried again, for example since the age of a backup in an error is no longer true, or zero.
+	recheckAt time.Time
+	// reportsDue is when a node that has returned will have told which of its tasks still run.
+	reportsDue time.Time
 	// batchSize is the maximum number of tasks in the next batch.
 	batchSize int
 	// retryUnschedulable is set when a change may help unschedulable tasks.
@@ -184,6 +186,7 @@ func (l *Loop) observeNode(o *store.Node, gone bool) {
 		n = newNode(o)
 		l.nodes[o.ID] = n
 	default:
+		l.expectReports(n, o)
 		n.Node = o
 	}
 	if gone {

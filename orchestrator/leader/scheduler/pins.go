@@ -122,7 +122,7 @@ func (s survey) pinsOf(id string) (pins []*pin, waits bool) {
 		}
 	}
 	for t := range s.view.EachTaskOfService(id) {
-		if isReplica(t) && (mayPin || !isPending(t)) && s.lacksRoom(t) {
+		if isReplica(t) && (mayPin || !s.competes(t)) && s.lacksRoom(t) {
 			keep(newest, t)
 		}
 		if isReplica(t) && tasklife.Placed(t) && (tasklife.Ended(t) || !tasklife.Wanted(t)) {
@@ -131,7 +131,7 @@ func (s survey) pinsOf(id string) (pins []*pin, waits bool) {
 	}
 	for slot, t := range newest {
 		n := s.pinnedTo(service, t)
-		brief := n == nil && (tasklife.Ended(t) || !isPending(t) && t.Status.Err == "") // not while it waits for an address
+		brief := n == nil && (tasklife.Ended(t) || !s.competes(t) && t.Status.Err == "") // not while it waits for an address
 		if brief && last[slot] != nil {
 			n = s.nodes[last[slot].NodeID]
 		}
@@ -140,6 +140,11 @@ func (s survey) pinsOf(id string) (pins []*pin, waits bool) {
 		}
 	}
 	return pins, len(newest) > 0
+}
+
+// competes reports whether the loop has a task among those to place. The view may be ahead of the loop's events.
+func (l *Loop) competes(t *store.Task) bool {
+	return l.pending[t.ID] != nil || l.unschedulable[t.ID] != nil
 }
 
 func constrained(template *swarm.TaskSpec) bool {

@@ -25,8 +25,8 @@ const retryPause, shortRetry = 2, 50 * time.Millisecond
 func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 	nextMove, moveErr := l.mover.round(ctx, time.Now().UTC()) // first, because waiting tasks show its results
 	began, waiting := time.Now(), 0
-	if !l.agesAt.IsZero() && !began.Before(l.agesAt) {
-		l.agesAt, l.retryUnschedulable = time.Time{}, true
+	if !l.recheckAt.IsZero() && !began.Before(l.recheckAt) {
+		l.recheckAt, l.retryUnschedulable = time.Time{}, true
 	}
 	if l.retryUnschedulable && !began.Before(l.retryAt) {
 		waiting = len(l.unschedulable)
@@ -58,7 +58,7 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 	if l.retryUnschedulable {
 		again = control.Earlier(again, l.retryAt)
 	}
-	return control.Earlier(again, control.Earlier(nextMove, l.agesAt)), cmp.Or(err, moveErr)
+	return control.Earlier(again, control.Earlier(nextMove, l.recheckAt)), cmp.Or(err, moveErr)
 }
 
 // byVersion sorts tasks by version and slot.

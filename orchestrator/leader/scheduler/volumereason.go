@@ -52,7 +52,7 @@ func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 		otherwise = "if the other members replicate it, " + otherwise
 	case (n == nil || !up(n.Node)) && h.backup.ID != "":
 		age, until := roughAge(h.backup.Time, now)
-		l.agesAt = control.Earlier(l.agesAt, until)
+		l.recheckAt = control.Earlier(l.recheckAt, until)
 		otherwise = fmt.Sprintf("go back to the newest backup, which is %s old: meshctl volume restore %s", age, c.Name)
 		if n == nil {
 			remedy += fmt.Sprintf(", go back to the newest backup, which is %s old (meshctl volume restore %s)", age, c.Name)

@@ -162,7 +162,7 @@ func (l *Loop) placeAtHome(t *store.Task, g *group, h home) result {
 	}
 	switch req.resumes = false; {
 	case h.loss != "":
-		l.agesAt = control.Earlier(l.agesAt, h.lossAges)
+		l.recheckAt = control.Earlier(l.recheckAt, h.lossAges)
 		return result{task: t, reason: cmp.Or(h.awaits, h.loss)}
 	case barred != "" && (t.NodeID != "" || len(h.Nodes) > 0):
 		return result{task: t, reason: barred}
