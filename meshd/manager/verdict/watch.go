@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"sync"
@@ -18,6 +19,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
@@ -73,8 +75,10 @@ type update struct {
 	comparison
 	started time.Time
 	next    map[string]uint64 // recent.Report.Next by node ID
-	changed bool              // since result
-	result  services.Verdict
+	// abandoned has the tasks of versions that no longer serve, as after a failed update.
+	abandoned map[string]bool
+	changed   bool // since result
+	result    services.Verdict
 	// blindUntil gives nodes the time to respond to a leader that has taken the update over.
 	blindUntil time.Time
 	suspected  time.Time // since when result.Wait is set
@@ -191,6 +195,9 @@ func (w *watcher) ask(ctx context.Context, s *source, asked map[string]*update, 
 			if n := len(r.Requests); n > 0 && n <= recent.Kept && r.Next != u.next[s.id] && u.concerns(service) {
 				s.busy, w.arrived = true, w.arrived+n
 				u.withData = u.withData || u.result.Failing && replacesData(v, service)
+				if u.abandoned == nil {
+					u.abandoned = abandonedTasks(v, service, u.started)
+				}
 				u.addReport(s.id, r, now, func(task string) bool { return isUpdated(v.Task(task), service) })
 			}
 		}
@@ -201,15 +208,29 @@ func isUpdated(t *store.Task, s *store.Service) bool {
 	return t != nil && t.ServiceID == s.ID && t.SpecVersion == s.SpecVersion && !t.Reloading()
 }
 
+// abandonedTasks returns the tasks that have been retired in the minutes before an update, and were not of the version that it replaces.
+func abandonedTasks(v *store.View, s *store.Service, started time.Time) map[string]bool {
+	versions, tasks := map[uint64]bool{}, map[string]bool{}
+	for _, spec := range v.SpecsOf(s.ID) {
+		versions[spec.Number] = s.PreviousSpec != nil && !reflect.DeepEqual(spec.Template, s.PreviousSpec.TaskTemplate)
+	}
+	for t := range v.EachTaskOfService(s.ID) {
+		if versions[t.SpecVersion] && !tasklife.Wanted(t) && started.Sub(t.UpdatedAt) < recent.Span {
+			tasks[t.ID] = true
+		}
+	}
+	return tasks
+}
+
 func (u *update) addReport(node string, report recent.Report, now time.Time, updated func(task string) bool) {
-	if _, known := u.next[node]; !known {
+	if _, known := u.next[node]; !known && len(u.abandoned) == 0 { // the sums name no tasks
 		u.earlier = u.earlier.plus(count{float64(report.Total), float64(min(report.Failed, report.Total))})
 	}
 	u.next[node], u.changed = report.Next, true
 	for _, r := range report.Requests {
 		at := now.Sub(u.started) - min(max(r.Age, 0), recent.Span)
-		if at <= 0 && r.Failed && updated(r.Task) {
-			continue // from an earlier attempt of this update
+		if at <= 0 && r.Failed && (updated(r.Task) || u.abandoned[r.Task]) {
+			continue // says nothing about the old version
 		}
 		u.add(request{at, r.Client, at > 0 && updated(r.Task), r.Failed}, recent.CleanPath(r.Path))
 	}

@@ -21,10 +21,11 @@ import (
 // cluster has an update in progress. Node 0 has all requests, node 1 is silent, and node 2 is of an earlier version.
 type cluster struct {
 	*testing.T
-	watcher *watcher
-	service *store.Service
-	log     recent.Log
-	asked   atomic.Int64
+	watcher  *watcher
+	proposer store.Proposer
+	service  *store.Service
+	log      recent.Log
+	asked    atomic.Int64
 }
 
 func (c *cluster) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -47,7 +48,7 @@ func (c *cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 func runCluster(t *testing.T, nodes int, f func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		s, proposer := storetest.New()
-		c := &cluster{T: t, service: &store.Service{SpecVersion: 2, UpdateVersion: 2}}
+		c := &cluster{T: t, proposer: proposer, service: &store.Service{SpecVersion: 2, UpdateVersion: 2}}
 		c.watcher = &watcher{store: s, transport: c}
 		c.service.ID, c.service.Spec.Name, c.service.Spec.Labels = "web", "web", map[string]string{label.Protocol: "80/http"}
 		c.service.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateUpdating, StartedAt: new(time.Now().Add(-time.Millisecond))}
@@ -109,5 +110,32 @@ func TestNewLeaderSuspectsForALimitedTime(t *testing.T) {
 		c.after(time.Minute, services.Verdict{TooFew: true, Blind: true})
 		c.after(askTime, services.Verdict{TooFew: true, Wait: true})
 		c.after(maxSuspicion, services.Verdict{TooFew: true})
+	})
+}
+
+func TestErrorsOfARolledBackVersionExcuseNothing(t *testing.T) {
+	runCluster(t, 1, func(c *cluster) {
+		storetest.Do(t, c.watcher.store, c.proposer, func(tx *store.Tx) {
+			c.service = new(*tx.Service("web"))
+			c.service.PreviousSpec = &swarm.ServiceSpec{}
+			c.service.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateUpdating, StartedAt: new(time.Now())}
+			tx.Update(c.service)
+			tx.Create(&store.Spec{ServiceID: "web", Number: 1, Template: swarm.TaskSpec{ForceUpdate: 1}})
+			task := &store.Task{SpecVersion: 1}
+			task.ID, task.ServiceID, task.DesiredState = "bad", "web", swarm.TaskStateShutdown
+			tx.Create(task)
+		})
+		for i := range 3 * recent.Kept {
+			c.log.Add("web", recent.Request{Task: []string{"old", "bad"}[i%2], Failed: i%2 == 1}, time.Now())
+		}
+		var got services.Verdict
+		for range 2 * likelyAfter / time.Second {
+			got = c.watcher.verdict(c.Context(), c.service)
+			<-time.After(time.Second)
+			c.log.Add("web", recent.Request{Task: "new", Failed: true}, time.Now())
+		}
+		if !got.Broken {
+			c.Errorf("a version that fails every request is not broken: %+v", got)
+		}
 	})
 }
