@@ -116,6 +116,8 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 		if u.State == swarm.UpdateStatePaused && old.Why().FailedRequests && !ch.Rollback && !ch.Restore {
 			next.UpdateStatus = u // its tasks run, so it would pass now
 		}
+	} else if !ch.Rollback && replacesFailure(old, &want) {
+		next.PreviousSpec = old.PreviousSpec
 	}
 	if err := updateJob(&next, old, now); err != nil {
 		return err

@@ -56,3 +56,32 @@ func TestVersionsAndCredentials(t *testing.T) {
 		})
 	}
 }
+
+func TestRollbackSkipsAFailedVersion(t *testing.T) {
+	admit := func(*store.View, *swarm.ServiceSpec, *store.Service) error { return nil }
+	s, p := storetest.New()
+	for _, image := range []string{"good", "crashes", "fails requests", ""} {
+		ch := Change{Rollback: image == ""}
+		ch.Spec.Name, ch.Spec.TaskTemplate.ContainerSpec = "web", &swarm.ContainerSpec{Image: image}
+		storetest.Do(t, s, p, func(tx *store.Tx) {
+			var err error
+			if stored := tx.Service("id"); stored == nil {
+				err = ch.Create(tx, "id", admit, time.Now())
+			} else {
+				old := *stored
+				if old.PreviousSpec != nil {
+					old.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStatePaused}
+				}
+				err = ch.Update(tx, &old, admit, time.Now())
+			}
+			if err != nil {
+				t.Errorf("deploy %q: %v", image, err)
+			}
+		})
+	}
+	s.View(func(v *store.View) {
+		if got := v.Service("id").Spec.TaskTemplate.ContainerSpec.Image; got != "good" {
+			t.Errorf("rolled back to the version that %s", got)
+		}
+	})
+}

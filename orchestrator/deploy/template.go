@@ -97,6 +97,13 @@ func interruptedVersion(v *store.View, s *store.Service, want *swarm.ServiceSpec
 	return previousVersion(v, s, s.SpecVersion)
 }
 
+// replacesFailure reports whether want is another new version after one that has failed. A rollback must then skip the failed one.
+func replacesFailure(s *store.Service, want *swarm.ServiceSpec) bool {
+	paused := s.UpdateStatus != nil && s.UpdateStatus.State == swarm.UpdateStatePaused && s.PreviousSpec != nil
+	byDefault := want.UpdateConfig == nil || want.UpdateConfig.FailureAction == ""
+	return paused && byDefault && !sameTasks(s.PreviousSpec, want) && !sameTasks(&s.Spec, want)
+}
+
 // previousVersion returns the newest version below a number that has the template of the service's previous spec, or nil.
 func previousVersion(v *store.View, s *store.Service, below uint64) (found *store.Spec) {
 	for _, o := range v.SpecsOf(s.ID) {

@@ -92,7 +92,7 @@ func decide(s state, o Observation) (state, Verdict) {
 	case update.State == swarm.UpdateStatePaused && o.Update.Undoes:
 		return s, Verdict{Text: update.Message, Task: named}
 	case update.State == swarm.UpdateStatePaused && o.Update.FailedRequests:
-		const next = `. Updated replicas keep serving: run "meshctl service rollback %s", or try again with "meshctl service update --force"`
+		const next = `. New tasks may still serve: run "meshctl service rollback %s", or try again with "meshctl service update --force %[1]s"`
 		return s, Verdict{Outcome: Failed, Brief: "fails requests", Text: update.Message + fmt.Sprintf(next, s.Name)}
 	case update.State == swarm.UpdateStatePaused, update.State == swarm.UpdateStateRollbackPaused:
 		return s, Verdict{Outcome: Failed, Brief: "has stopped its update", Text: update.Message, Task: named}

@@ -16,7 +16,7 @@ const UncheckedText, AwakeText, SurplusText = "needs a health check: ", "awake: 
 const ResultUnknownText = "the result is unknown, because its node has not returned"
 
 // UndoesText begins the message of a paused update with Undoes.
-const UndoesText = "update paused before its rollback, "
+const UndoesText = "update paused and about to roll back, "
 
 // RolledBackText precedes the cause in the message of a rollback that a failure has begun, once it is complete.
 const RolledBackText = "rollback completed: "
