@@ -21,6 +21,7 @@ func (n *Node) Barrier(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	n.learnCommit(ctx, r.Term, r.Index)
 	return n.fsm.wait(ctx, r.Index)
 }
 

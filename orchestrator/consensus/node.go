@@ -59,7 +59,7 @@ const (
 	electionTimeout  = 600 * time.Millisecond
 	leaseTimeout     = heartbeatTimeout // the most that raft allows; reads do not depend on it
 	// commitTimeout is the maximum delay until an idle leader tells followers the commit index.
-	// Proposals through a follower wait that much longer.
+	// A follower that has called the leader does not wait for that (learnCommit).
 	commitTimeout = 20 * time.Millisecond
 	// transportTimeout limits one request to another raft node.
 	transportTimeout = 3 * time.Second
@@ -89,6 +89,7 @@ type Node struct {
 	stream    *streamLayer
 	transport *raft.NetworkTransport
 	conf      *raft.Config
+	toRaft    chan<- raft.RPC       // requests of peers
 	notify    chan bool             // leadership of this node
 	observed  chan raft.Observation // events of peers
 
@@ -148,6 +149,7 @@ func Open(cfg Config) (*Node, error) {
 		Logger:          n.conf.Logger,
 	})
 	in := inbox{outbox{redirector{voteRetrier{n.transport}, &n.stream.redirects}, n}, make(chan raft.RPC), make(chan raft.RPC, 1)}
+	n.toRaft = in.requests
 	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, in)
 	if err == nil {
 		n.stream.open(n.raft)

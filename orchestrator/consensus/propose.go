@@ -197,9 +197,12 @@ func (n *Node) submit(ctx context.Context, in proposeRequest) (outcome, error) {
 	if n.IsLeader() {
 		return n.apply(ctx, in)
 	}
-	var o outcome
-	err := n.callLeader(ctx, pathPropose, in, &o)
-	return o, err
+	var r proposeReply
+	err := n.callLeader(ctx, pathPropose, in, &r)
+	if err == nil {
+		n.learnCommit(ctx, r.Term, r.Index)
+	}
+	return r.outcome, err
 }
 
 // apply appends an entry as the leader, if its footprint allows that.

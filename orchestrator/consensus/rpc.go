@@ -27,7 +27,14 @@ type proposeRequest struct {
 	Footprint *store.Footprint `json:",omitempty"`
 }
 
-type barrierReply struct{ Index uint64 }
+// Term is one in which the sender leads, or zero.
+type (
+	proposeReply struct {
+		outcome
+		Term uint64
+	}
+	barrierReply struct{ Index, Term uint64 }
+)
 
 type memberRequest struct {
 	ID   string
@@ -40,7 +47,8 @@ func (n *Node) register() {
 	n.registerProgress()
 	n.cfg.Server.Handle(pathAddr, func(w http.ResponseWriter, _ *http.Request) { rpc.Reply(w, n.cfg.Addr) }, certs.RoleManager)
 	n.handle(pathPropose, rpc.Handler(func(ctx context.Context, in proposeRequest) (any, error) {
-		return n.apply(ctx, in)
+		o, err := n.apply(ctx, in)
+		return proposeReply{o, n.readyTerm.Load()}, err
 	}))
 	n.handle(pathRelease, rpc.Handler(func(_ context.Context, transaction uint64) (any, error) {
 		n.release(transaction)
@@ -48,7 +56,7 @@ func (n *Node) register() {
 	}))
 	n.handle(pathBarrier, rpc.RawHandler(func(r *http.Request) (any, error) {
 		index, err := n.readIndex(r.Context())
-		return barrierReply{index}, err
+		return barrierReply{index, n.readyTerm.Load()}, err
 	}))
 	n.handle(pathAdd, rpc.Handler(func(ctx context.Context, m memberRequest) (any, error) {
 		return nil, n.addVoter(ctx, m.ID, m.Addr)
