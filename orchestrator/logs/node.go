@@ -1,7 +1,9 @@
 package logs
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/internal/coalesce"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -65,11 +68,13 @@ func Register(mux *http.ServeMux, s Source) {
 			return
 		}
 		respond(w, r, func(ctx context.Context, out *rpc.Sender) error {
-			send := func(l Line) error { return out.Send(item{Line: &l}) }
+			batches := coalesce.New(func(items []byte) error { return out.SendEncoded(items) })
+			enc, lines := json.NewEncoder(batches), read
 			if o.Grep != nil {
-				return ReadMatches(ctx, s, r.PathValue("task"), o, send)
+				lines = ReadMatches
 			}
-			return read(ctx, s, r.PathValue("task"), o, send)
+			err := lines(ctx, s, r.PathValue("task"), o, func(l Line) error { return enc.Encode(item{Line: &l}) })
+			return cmp.Or(batches.Flush(), err)
 		})
 	})
 }

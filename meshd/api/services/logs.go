@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/moby/moby/api/pkg/stdcopy"
 
+	"github.com/meshd/meshd/internal/coalesce"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -71,10 +73,16 @@ func (h *Handlers) logs(w http.ResponseWriter, r *http.Request, c member.Control
 	if err != nil {
 		return err
 	}
-	out := logWriter{w: w, ctl: http.NewResponseController(w), raw: tty, details: wire.IsSet(r, "details"), timestamps: wire.IsSet(r, "timestamps")}
+	ctl := http.NewResponseController(w)
+	batches := coalesce.New(func(lines []byte) error {
+		_, err := w.Write(lines)
+		return cmp.Or(err, ctl.Flush())
+	})
+	defer func() { _ = batches.Flush() }() // fails only if the client has disconnected
+	out := &logWriter{w: batches, raw: tty, details: wire.IsSet(r, "details"), timestamps: wire.IsSet(r, "timestamps")}
 	w.Header().Set("Content-Type", logType(r, tty))
 	w.WriteHeader(http.StatusOK)
-	if out.ctl.Flush() != nil {
+	if ctl.Flush() != nil {
 		return nil // the client has disconnected
 	}
 	var failed []string
@@ -153,18 +161,23 @@ const timestampFormat = "2006-01-02T15:04:05.000000000Z07:00"
 
 // logWriter writes log lines in the engine's format.
 type logWriter struct {
-	w                        http.ResponseWriter
-	ctl                      *http.ResponseController
+	w                        io.Writer
 	raw, details, timestamps bool
+	// last is the message that lastDetails belong to.
+	last        logs.Message
+	lastDetails string
 }
 
-func (o logWriter) line(m logs.Message) error {
-	var text []byte
+func (o *logWriter) line(m logs.Message) error {
+	text := make([]byte, 0, len(timestampFormat)+len(o.lastDetails)+len(m.Line.Data)+2)
 	if o.timestamps {
 		text = append(m.Line.Time.UTC().AppendFormat(text, timestampFormat), ' ')
 	}
 	if o.details {
-		text = append(append(text, details(m)...), ' ')
+		if m.Task != o.last.Task || m.Line.Attrs != o.last.Line.Attrs {
+			o.last, o.lastDetails = m, details(m)
+		}
+		text = append(append(text, o.lastDetails...), ' ')
 	}
 	stream := stdcopy.Stdout
 	if m.Line.Stderr {
@@ -203,20 +216,18 @@ func attrKey(attr string) (key string, ok bool) {
 }
 
 // fail ends the stream with an error, which clients show as an error of the daemon.
-func (o logWriter) fail(err error) {
+func (o *logWriter) fail(err error) {
 	_ = o.write(stdcopy.Systemerr, []byte(err.Error()+"\n")) // fails only if the client has disconnected
 }
 
 // write writes text with the engine's header: the stream, three zero bytes and the length. With a TTY, there is no header.
-func (o logWriter) write(stream stdcopy.StdType, text []byte) error {
+func (o *logWriter) write(stream stdcopy.StdType, text []byte) error {
 	if !o.raw {
 		frame := make([]byte, 8, 8+len(text))
 		frame[0] = byte(stream)
 		binary.BigEndian.PutUint32(frame[4:], uint32(len(text)))
 		text = append(frame, text...)
 	}
-	if _, err := o.w.Write(text); err != nil {
-		return err
-	}
-	return o.ctl.Flush()
+	_, err := o.w.Write(text)
+	return err
 }

@@ -127,7 +127,10 @@ func notice(e logs.Entry) logs.Stream {
 func (s scan) container(ctx context.Context, c Container) logs.Stream {
 	if n := s.Tail; n > 0 && (s.Grep != nil || !s.Until.IsZero()) { // the engine would count lines that are not selected
 		s.Tail = -1
-		if times := lastTimes(nil, n, s.container(ctx, c)); len(times) == n {
+		last := tail{n: n}
+		if times := lastTimes(nil, n, last.record(s.container(ctx, c))); len(last.entries) == len(times) && !last.failed {
+			return logs.Stream{Read: last.replay}
+		} else if len(times) == n {
 			s.Since = time.Unix(0, times[0])
 		}
 	}
@@ -161,24 +164,6 @@ func (s scan) files(ctx context.Context, files []file) (out []logs.Stream) {
 		}
 	}
 	return out
-}
-
-// lastTimes adds the times of a stream's lines to times, and returns the last n in order. The lines themselves could take any amount of
-// memory, so they are read again.
-func lastTimes(times []int64, n int, stream logs.Stream) []int64 {
-	cut := func() []int64 {
-		slices.Sort(times)
-		return slices.Delete(times, 0, max(len(times)-n, 0))
-	}
-	_ = stream.Read(func(e logs.Entry) error { // the second pass reports errors
-		if e.Error == "" {
-			if times = append(times, e.Time.UnixNano()); len(times)/2 > n {
-				times = cut()
-			}
-		}
-		return nil
-	})
-	return cut()
 }
 
 func (s scan) file(ctx context.Context, f file) logs.Stream {
