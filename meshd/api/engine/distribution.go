@@ -146,7 +146,7 @@ func (e *Engine) justUnreachable(registry string) string {
 // mirrored reports whether the engine may have a mirror, which can serve some images of an unreachable registry.
 func (e *Engine) mirrored(ctx context.Context) bool {
 	var info struct{ RegistryConfig struct{ Mirrors []string } }
-	return e.Get(ctx, "/info", &info) != nil || len(info.RegistryConfig.Mirrors) > 0
+	return e.getRecent(ctx, "/info", &info) != nil || len(info.RegistryConfig.Mirrors) > 0
 }
 
 // Image decodes the description of the image with a name or a digest into v.
@@ -155,5 +155,5 @@ func (e *Engine) Image(ctx context.Context, ref string, v any) error {
 	for i := range segments {
 		segments[i] = url.PathEscape(segments[i])
 	}
-	return e.Get(ctx, "/images/"+strings.Join(segments, "/")+"/json", v)
+	return e.getRecent(ctx, "/images/"+strings.Join(segments, "/")+"/json", v)
 }

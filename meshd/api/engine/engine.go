@@ -37,12 +37,15 @@ type Engine struct {
 	mu      sync.Mutex
 	traits  traits
 	lookups lookups
+	// responses has those of getRecent, by path.
+	responses map[string]response
 }
 
 // New returns an engine. path is the path of its unix socket, with or without "unix://".
 func New(path string, log *slog.Logger) *Engine {
 	e := &Engine{path: strings.TrimPrefix(path, "unix://"), log: log, errorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
 	e.lookups = lookups{byImage: map[string]*FailedLookup{}, byRegistry: map[string]*FailedLookup{}}
+	e.responses = map[string]response{}
 	e.forClients = direct{e.dial}
 	e.transport = &http.Transport{
 		DialContext:        func(ctx context.Context, _, _ string) (net.Conn, error) { return e.dial(ctx) },

@@ -149,7 +149,12 @@ func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.Service
 	var err error
 	switch {
 	case ch.local != nil:
-		if err = lookup.View(c.Store(), func(v *store.View) error { return CheckPlatform(v, n, ch.local) }); err == nil {
+		var stored bool
+		err = lookup.View(c.Store(), func(v *store.View) error {
+			stored = justSaved(v, n, ch.local)
+			return CheckPlatform(v, n, ch.local)
+		})
+		if err == nil && !stored {
 			err = p.save(ctx, c, ch.local)
 		}
 	case ch.published:
@@ -172,6 +177,16 @@ func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.Service
 		return nil
 	})
 	return []string{fmt.Sprintf("service %s %s", s.Name, ch.note)}, err
+}
+
+// justSaved reports whether an image has been saved for the same tag a moment ago, as for the last service of a stack.
+func justSaved(v *store.View, n sources.Name, o *store.Image) bool {
+	last := latest(v, n)
+	if last == nil || last.Key() != o.Key() || !last.Unused.IsZero() || len(o.Holders) > 0 && !slices.Contains(last.Holders, o.Holders[0]) {
+		return false
+	}
+	was, is := last.Tags[n.Tag], o.Tags[n.Tag]
+	return was.NodeID == is.NodeID && time.Since(was.At).Abs() < time.Second
 }
 
 // CheckPlatform returns an error if no node can run an image.
@@ -227,6 +242,9 @@ func (p *Pinner) protect(ctx context.Context, o *store.Image) error {
 		return err
 	}
 	n := sources.Parse(alias)
+	if own, err := p.inspect(ctx, alias); err == nil && own.ID == o.Digest {
+		return nil
+	}
 	return p.engine.Do(ctx, http.MethodPost, "/images/"+o.Digest+"/tag?"+url.Values{"repo": {n.Repository}, "tag": {n.Tag}}.Encode(), nil)
 }
 
