@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -87,7 +88,9 @@ func differencesOf(service map[string]any) (all []string) {
 // compareEnvFile records whether Compose would find other values in an env_file.
 func (s *composeSource) compareEnvFile(name string, text []byte) {
 	literal, parsed, empty := map[string]string{}, map[string]string{}, func(string) (string, bool) { return "", true }
-	if parseVariables(rawFormat, name, text, literal, empty) == nil && parseVariables(dotEnvFormat, name, text, parsed, empty) == nil && !maps.Equal(literal, parsed) {
+	parse := new(composeSource).parseVariables // the file has been counted
+	err := cmp.Or(parse(rawFormat, name, text, literal, empty), parse(dotEnvFormat, name, text, parsed, empty))
+	if err == nil && !maps.Equal(literal, parsed) {
 		s.differences = append(s.differences, "takes quotes, $ and # in "+filepath.Base(name)+" literally")
 	}
 }

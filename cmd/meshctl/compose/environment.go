@@ -29,6 +29,12 @@ const (
 	rawFormat    = "raw"
 )
 
+// resolving is the source whose files the registered formats read. The library passes them no context.
+var resolving struct {
+	sync.Mutex
+	source *composeSource
+}
+
 var registerFormats = sync.OnceFunc(func() {
 	for _, format := range []string{dotEnvFormat, rawFormat} {
 		dotenv.RegisterFormat(format, func(r io.Reader, name string, vars map[string]string, lookup func(string) (string, bool)) error {
@@ -36,22 +42,25 @@ var registerFormats = sync.OnceFunc(func() {
 			if err != nil {
 				return err
 			}
-			return parseVariables(format, name, data, vars, lookup)
+			return resolving.source.parseVariables(format, name, data, vars, lookup)
 		})
 	}
 })
 
 // parseVariables adds the variables of a file to vars.
-func parseVariables(format, name string, data []byte, vars map[string]string, lookup func(string) (string, bool)) error {
+func (s *composeSource) parseVariables(format, name string, data []byte, vars types.Mapping, lookup func(string) (string, bool)) error {
 	text, err := input.DecodeText(name, data)
 	if err != nil {
 		return err
 	}
-	r := bytes.NewReader(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))) // also within quotes
+	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) // also within quotes
 	if format == dotEnvFormat {
-		return dotenv.ParseWithFormat(r, name, vars, lookup, dotenv.DotEnv)
+		return s.expansion.parseDotEnv(name, text, vars, lookup)
 	}
-	lines, err := kvfile.ParseFromReader(r, lookup)
+	if err := s.expansion.add(name, len(text)); err != nil {
+		return err
+	}
+	lines, err := kvfile.ParseFromReader(bytes.NewReader(text), lookup)
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -67,11 +76,12 @@ func (s *composeSource) readDotEnv(o *cli.ProjectOptions) error {
 		if err != nil {
 			return err
 		}
-		if err := parseVariables(dotEnvFormat, file, data, vars, o.Environment.Resolve); err != nil {
+		if err := s.parseVariables(dotEnvFormat, file, data, vars, o.Environment.Resolve); err != nil {
 			return err
 		}
 	}
 	o.Environment.Merge(vars)
+	s.expansion.define(vars)
 	return nil
 }
 
@@ -92,6 +102,9 @@ func (s *composeSource) resolveFiles(p *types.Project) (*types.Project, error) {
 	if err := s.addLabels(p); err != nil {
 		return nil, s.addLocation(err)
 	}
+	resolving.Lock()
+	defer resolving.Unlock()
+	resolving.source = s
 	return p.WithServicesEnvironmentResolved(true)
 }
 
@@ -103,7 +116,8 @@ func (s *composeSource) onlyInDotEnv() (names []string) {
 	}
 	data, _ := input.ReadFile(path) // then Compose fails too
 	data, _ = input.DecodeText(path, data)
-	defined, _ := dotenv.UnmarshalBytesWithLookup(data, func(string) (string, bool) { return "", true })
+	defined := map[string]string{}
+	_ = new(expansion).parseDotEnv(path, data, defined, func(string) (string, bool) { return "", true })
 	for _, text := range s.texts {
 		var values map[string]any
 		if text.root == nil || text.root.Decode(&values) != nil {
@@ -151,7 +165,7 @@ func (s *composeSource) readEnvFiles(files []types.EnvFile, resolve func(string)
 		if err == nil {
 			text, err = input.DecodeText(path, text)
 		}
-		if err != nil {
+		if err := cmp.Or(err, s.expansion.add(path, len(text))); err != nil {
 			return nil, nil, err
 		}
 		s.compareEnvFile(path, text)

@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"os"
@@ -9,7 +8,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 
@@ -40,7 +38,7 @@ func (s *composeSource) addLabels(p *types.Project) error {
 				data, err = input.DecodeText(file, data)
 			}
 			if err == nil {
-				err = dotenv.ParseWithFormat(bytes.NewReader(data), file, found, labels.Resolve, dotenv.DotEnv)
+				err = s.expansion.parseDotEnv(file, data, found, labels.Resolve)
 			}
 			if err != nil {
 				return fmt.Errorf("services.%s.label_file: %w", name, err)

@@ -60,6 +60,9 @@ func (in *includes) record(path string) error {
 			return err
 		}
 		text, err := newComposeText(file, data)
+		if err == nil {
+			err = s.expansion.addYAML(text)
+		}
 		if err != nil {
 			return err
 		}

@@ -39,6 +39,7 @@ type composeSource struct {
 	files map[string]func() ([]byte, error)
 	// differences lists what Compose would read otherwise.
 	differences []string
+	expansion   expansion
 	// fallback says why the other loader has read the files, or is nil.
 	fallback error
 }
@@ -57,6 +58,7 @@ func (s *composeSource) read(stdin io.Reader) error {
 		return err
 	}
 	s.env = types.NewMapping(os.Environ())
+	s.expansion.define(s.env)
 	for _, name := range s.names {
 		var data []byte
 		if name == "-" {
@@ -69,6 +71,9 @@ func (s *composeSource) read(stdin io.Reader) error {
 		}
 		text, err := newComposeText(name, data)
 		if err != nil {
+			return err
+		}
+		if err := s.expansion.addYAML(text); err != nil {
 			return err
 		}
 		s.texts = append(s.texts, text)

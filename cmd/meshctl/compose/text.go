@@ -19,7 +19,9 @@ import (
 type composeText struct {
 	name string
 	text []byte
-	root *yaml.Node
+	// root is the first of the documents, or nil.
+	root      *yaml.Node
+	documents []*yaml.Node
 	// warnings lists numbers and booleans whose text changes.
 	warnings []string
 	// dates lists the dates without quotes.
@@ -48,6 +50,7 @@ func newComposeText(name string, data []byte) (*composeText, error) {
 		if c.root == nil {
 			c.root = &document
 		}
+		c.documents = append(c.documents, &document)
 		c.scan(&document, "")
 	}
 	lines := yamlLines(string(text))
