@@ -94,7 +94,7 @@ func (o *Revision) Key() string       { return o.Digest }
 func (o *Revision) meta() *swarm.Meta { return &o.Meta }
 func (o *Revision) clone() Object     { c := *o; return &c }
 
-// byStack is the only index of services, of deploys and of revisions.
+// byStack is the first index of services, of deploys and of revisions.
 const byStack = 0
 
 // Stack returns the name of the service's stack, or "" if it has none.

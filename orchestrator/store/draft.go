@@ -7,6 +7,7 @@ import "context"
 func (s *Store) Draft() *Store {
 	d := &Store{&replica{watchers: map[*Watcher]struct{}{}, draft: true}, s.scope}
 	s.View(func(v *View) { d.view = *v.Whole().copy() })
+	d.view.draft = true
 	return d
 }
 

@@ -13,13 +13,17 @@ var (
 	clusterTable = declare(traits[*Cluster]{edited: []string{"Spec", "JoinTokens"}})
 	nodeTable    = declare(traits[*Node]{edited: []string{"Spec"}})
 	serviceTable = declare(traits[*Service]{
-		name:    func(s *Service) string { return s.Spec.Name },
-		edited:  []string{"Spec", "PreviousSpec"},
-		indexes: []func(*Service) []string{byStack: func(s *Service) []string { return one(s.Stack()) }},
+		name:   func(s *Service) string { return s.Spec.Name },
+		edited: []string{"Spec", "PreviousSpec"},
+		indexes: []func(*Service) []string{
+			byStack:          func(s *Service) []string { return one(s.Stack()) },
+			serviceByDerived: derivedOf,
+		},
 	})
 	specTable = declare(traits[*Spec]{indexes: []func(*Spec) []string{
 		specByService: func(s *Spec) []string { return one(s.ServiceID) },
 		specByOldForm: oldFormOf,
+		specByMount:   mountsOf,
 	}})
 	taskTable = declare(traits[*Task]{indexes: []func(*Task) []string{
 		taskByService:   func(t *Task) []string { return one(t.ServiceID) },
@@ -92,7 +96,11 @@ const (
 const (
 	specByService = iota
 	specByOldForm
+	specByMount
 )
+
+// serviceByDerived has the values of every ServiceIndex.
+const serviceByDerived = byStack + 1
 
 // The only indexes of networks and of blocks.
 const networkByRole, blockByEnd = 0, 0

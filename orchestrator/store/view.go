@@ -22,6 +22,8 @@ type View struct {
 	files   fileUsage
 	// reads records the queries of a transaction. It is nil in other views.
 	reads querySet
+	// draft is set in the views of a draft.
+	draft bool
 
 	// whole is set if scope hides objects of this view. visible is set if this is the view of a transaction within a scope.
 	scope          Scope
@@ -143,11 +145,17 @@ func (v *View) Networks() []*Network { return networkTable.in(v).all() }
 // Secret returns a secret, or nil if there is none.
 func (v *View) Secret(id string) *Secret { return secretTable.in(v).get(id) }
 
+// SecretByName returns a secret, or nil if there is none.
+func (v *View) SecretByName(name string) *Secret { return secretTable.in(v).byName(name) }
+
 // Secrets returns all secrets, sorted by ID.
 func (v *View) Secrets() []*Secret { return secretTable.in(v).all() }
 
 // Config returns a config, or nil if there is none.
 func (v *View) Config(id string) *Config { return configTable.in(v).get(id) }
+
+// ConfigByName returns a config, or nil if there is none.
+func (v *View) ConfigByName(name string) *Config { return configTable.in(v).byName(name) }
 
 // Configs returns all configs, sorted by ID.
 func (v *View) Configs() []*Config { return configTable.in(v).all() }

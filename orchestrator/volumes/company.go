@@ -44,7 +44,7 @@ func (l Locator) linkedWith(s *store.Service) []*store.Service {
 	members := []*store.Service{s}
 	for i := 0; i < len(members); i++ {
 		for _, name := range common(l.view, members[i]) {
-			sharers := l.sharers()[name]
+			sharers := l.sharers(name)
 			if !slices.ContainsFunc(sharers, func(o *store.Service) bool { return claims(l.view, o, name) }) {
 				continue
 			}

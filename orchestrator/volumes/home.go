@@ -74,15 +74,15 @@ type Locator struct {
 	companies map[string]*Company
 	// holders caches holder, by service ID and node ID.
 	holders map[[2]string]int
-	// sharers returns the result of indexSharers.
-	sharers func() map[string][]*store.Service
+	// shared caches sharers.
+	shared map[string][]*store.Service
 }
 
 // NewLocator returns a Locator that is valid as long as v is.
 func NewLocator(v *store.View) Locator {
 	return Locator{
 		view: v, previous: map[string]map[int]*store.Task{}, unsettled: map[string][]string{}, owned: map[string][]*store.Volume{},
-		companies: map[string]*Company{}, holders: map[[2]string]int{}, sharers: sync.OnceValue(func() map[string][]*store.Service { return indexSharers(v) }),
+		companies: map[string]*Company{}, holders: map[[2]string]int{}, shared: map[string][]*store.Service{},
 	}
 }
 

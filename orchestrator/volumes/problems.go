@@ -26,8 +26,8 @@ func Problems(v *store.View) (out []Problem) {
 	for _, c := range v.Volumes() {
 		if c.Missing {
 			p := lossOf(v, c)
-			p.Harmless = !anchors(v, c) && len(l.sharers()[c.Name]) == 0
-			for _, s := range l.sharers()[c.Name] {
+			p.Harmless = !anchors(v, c) && len(l.sharers(c.Name)) == 0
+			for _, s := range l.sharers(c.Name) {
 				if !slices.Contains(p.Services, s.Spec.Name) {
 					p.Services = append(p.Services, s.Spec.Name)
 				}

@@ -3,6 +3,7 @@ package volumes
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/mount"
@@ -48,17 +49,20 @@ func common(v *store.View, s *store.Service) []string {
 	return mounted(v, firstTask(s), func(m mount.Mount) bool { return !mentions(m, ".Node") && !PerSlot(m) })
 }
 
-// indexSharers returns the bound services that mount each volume.
-func indexSharers(v *store.View) map[string][]*store.Service {
-	out := map[string][]*store.Service{}
-	for _, s := range v.Services() {
-		if Has(s) && bound(v, s) {
-			for _, name := range common(v, s) {
-				out[name] = append(out[name], s)
-			}
+// sharers returns the bound services that mount a volume.
+func (l Locator) sharers(name string) []*store.Service {
+	v := l.view
+	if _, known := l.shared[name]; !known {
+		candidates := v.ServicesMounting(name)
+		prefix, _, _ := strings.Cut(name, ".") // the name of a kept volume begins with its owner's, whose spec does not have it
+		if owner := v.ServiceByName(prefix); owner != nil && !slices.Contains(candidates, owner) {
+			candidates = append(candidates, owner)
 		}
+		l.shared[name] = slices.DeleteFunc(candidates, func(s *store.Service) bool {
+			return !Has(s) || !bound(v, s) || !slices.Contains(common(v, s), name)
+		})
 	}
-	return out
+	return l.shared[name]
 }
 
 // claims reports whether a volume belongs to the single replica of a service, or will when that starts.
@@ -78,7 +82,7 @@ func anchors(v *store.View, c *store.Volume) bool {
 func (l Locator) hasHeir(c *store.Volume) bool {
 	v := l.view
 	return slices.ContainsFunc(c.Services, func(owner string) bool { return v.ServiceByName(owner) == nil }) &&
-		slices.ContainsFunc(l.sharers()[c.Name], func(s *store.Service) bool {
+		slices.ContainsFunc(l.sharers(c.Name), func(s *store.Service) bool {
 			return claims(v, s, c.Name) && ownedBy(v, s, c.Name) == nil && allowedBy(v, &s.Spec.TaskTemplate)(c)
 		})
 }
@@ -141,7 +145,7 @@ func (l Locator) promised(name string, t *store.Task) []*store.Volume {
 		return nil
 	}
 	allowed := allowedBy(v, &v.Spec(t.ServiceID, t.SpecVersion).Template)
-	for _, s := range l.sharers()[name] {
+	for _, s := range l.sharers(name) {
 		if s.ID == t.ServiceID && !slices.Contains(jointNames(s), name) || !claims(v, s, name) {
 			continue
 		}

@@ -46,7 +46,7 @@ func apart(v *store.View, s *store.Service) (out []string) {
 	}
 	l := NewLocator(v)
 	for _, name := range common(v, s) {
-		for _, o := range l.sharers()[name] {
+		for _, o := range l.sharers(name) {
 			if o.ID != s.ID && (claims(v, s, name) || claims(v, o, name)) && !l.meet(s, o) {
 				out = append(out, fmt.Sprintf("services %s and %s have separate copies of volume %s, because their placement or their data keeps them on different nodes: "+
 					`if they should see the same files, allow them the same node and run "meshctl doctor"`, s.Spec.Name, o.Spec.Name, name))

@@ -49,12 +49,16 @@ func (h payloadHandlers) earlierSize(v *store.View) (size int) {
 	return size
 }
 
-// checkSize returns an error if the data of all objects has no room for size more bytes.
-func (h payloadHandlers) checkSize(all []payload, size int) error {
+func sizeOf(all []payload) (size int) {
 	for _, p := range all {
 		size += len(p.spec.Data)
 	}
-	if size > limits.Data {
+	return size
+}
+
+// checkSize returns an error if the data of all objects has no room for size more bytes.
+func (h payloadHandlers) checkSize(all []payload, size int) error {
+	if size += sizeOf(all); size > limits.Data {
 		return fault.New(http.StatusConflict, "the data of all %ss would have %d bytes; at most %d are allowed; remove some", h.kind, size, limits.Data)
 	}
 	return nil

@@ -55,22 +55,20 @@ type payloadHandlers struct {
 	maxSize, maxCount int
 
 	all func(*store.View) []payload
+	// exact returns the payload with an ID or else a name, or none.
+	exact func(v *store.View, id, name string) []payload
 	// object returns the store's object for a payload.
 	object func(payload) store.Object
 	// view returns a payload in Docker's format, without the data of secrets.
 	view func(payload) any
-	// refs returns the IDs of the payloads that a container uses.
-	refs func(*swarm.ContainerSpec) []string
 }
 
 func secretHandlers() payloadHandlers {
 	return payloadHandlers{
 		kind: "secret", maxSize: limits.Secret, maxCount: limits.Secrets,
-		all: func(v *store.View) (out []payload) {
-			for _, o := range v.Secrets() {
-				out = append(out, payload{o, o.ID, o.Meta, o.Spec})
-			}
-			return out
+		all: func(v *store.View) []payload { return ofSecrets(v.Secrets()...) },
+		exact: func(v *store.View, id, name string) []payload {
+			return ofSecrets(cmp.Or(v.Secret(id), v.SecretByName(name)))
 		},
 		object: func(p payload) store.Object {
 			return &store.Secret{Secret: swarm.Secret{ID: p.id, Meta: p.meta, Spec: p.spec}}
@@ -78,12 +76,6 @@ func secretHandlers() payloadHandlers {
 		view: func(p payload) any {
 			p.spec.Data = nil
 			return swarm.Secret{ID: p.id, Meta: p.meta, Spec: p.spec}
-		},
-		refs: func(c *swarm.ContainerSpec) (out []string) {
-			for _, ref := range c.Secrets {
-				out = append(out, ref.SecretID)
-			}
-			return out
 		},
 	}
 }
@@ -94,27 +86,41 @@ func configHandlers() payloadHandlers {
 	}
 	return payloadHandlers{
 		kind: "config", maxSize: limits.Config, maxCount: limits.Configs,
-		all: func(v *store.View) (out []payload) {
-			for _, o := range v.Configs() {
-				s := swarm.SecretSpec{Annotations: o.Spec.Annotations, Data: o.Spec.Data, Templating: o.Spec.Templating}
-				out = append(out, payload{o, o.ID, o.Meta, s})
-			}
-			return out
+		all: func(v *store.View) []payload { return ofConfigs(v.Configs()...) },
+		exact: func(v *store.View, id, name string) []payload {
+			return ofConfigs(cmp.Or(v.Config(id), v.ConfigByName(name)))
 		},
 		object: func(p payload) store.Object {
 			return &store.Config{Config: swarm.Config{ID: p.id, Meta: p.meta, Spec: spec(p.spec)}}
 		},
 		view: func(p payload) any { return swarm.Config{ID: p.id, Meta: p.meta, Spec: spec(p.spec)} },
-		refs: func(c *swarm.ContainerSpec) (out []string) {
-			for _, ref := range c.Configs {
-				out = append(out, ref.ConfigID)
-			}
-			return out
-		},
 	}
 }
 
+// ofSecrets and ofConfigs skip nil.
+func ofSecrets(all ...*store.Secret) (out []payload) {
+	for _, o := range all {
+		if o != nil {
+			out = append(out, payload{o, o.ID, o.Meta, o.Spec})
+		}
+	}
+	return out
+}
+
+func ofConfigs(all ...*store.Config) (out []payload) {
+	for _, o := range all {
+		if o != nil {
+			s := swarm.SecretSpec{Annotations: o.Spec.Annotations, Data: o.Spec.Data, Templating: o.Spec.Templating}
+			out = append(out, payload{o, o.ID, o.Meta, s})
+		}
+	}
+	return out
+}
+
 func (h payloadHandlers) find(v *store.View, ref string) (payload, error) {
+	if found := h.exact(v, ref, ref); found != nil {
+		return found[0], nil
+	}
 	all := h.all(v)
 	objects := make([]store.Object, len(all))
 	names := make(map[string]string, len(all))
@@ -186,17 +192,17 @@ func (h payloadHandlers) create(w http.ResponseWriter, r *http.Request, c member
 	want.Labels = wire.OrEmpty(want.Labels)
 	p := payload{id: store.NewID(), spec: want}
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
-		all := h.all(tx.View)
 		stack := want.Labels[store.StackLabel]
 		own := tx.Visible().SeesStack(stack) && strings.HasPrefix(want.Name, stack+"_") // the scope refuses other names, whether they exist or not
-		if slices.ContainsFunc(all, func(e payload) bool { return e.spec.Name == want.Name && (own || tx.Visible().Sees(e.object)) }) {
+		if same := h.exact(tx.View, "", want.Name); same != nil && (own || tx.Visible().Sees(same[0].object)) {
 			return fault.New(http.StatusConflict, "%s %s already exists", h.kind, want.Name)
 		}
-		if err := cmp.Or(h.checkSize(all, h.earlierSize(tx.View)+len(want.Data)), spec.CheckObjectCount(h.kind, len(all), h.maxCount)); err != nil {
-			return err
-		}
 		tx.Create(h.object(p))
-		return nil
+		return tx.CheckQuota(func(v *store.View) (bool, error) {
+			all, earlier := h.all(v), h.earlierSize(v)
+			ample := store.Ample(1, h.maxCount-len(all)) && store.Ample(len(want.Data), limits.Data-earlier-sizeOf(all))
+			return ample, cmp.Or(h.checkSize(all, earlier+len(want.Data)), spec.CheckObjectCount(h.kind, len(all), h.maxCount))
+		})
 	})
 	if err != nil {
 		return err
@@ -255,7 +261,7 @@ func (h payloadHandlers) remove(w http.ResponseWriter, r *http.Request, c member
 		if err != nil {
 			return err
 		}
-		if users := h.users(tx.Visible(), p.id); len(users) > 0 { // the scope refuses for hidden ones
+		if users := usersOf(tx.Visible(), p.id); len(users) > 0 { // the scope refuses for hidden ones
 			word := "service"
 			if len(users) > 1 {
 				word = "services"
@@ -274,16 +280,25 @@ func (h payloadHandlers) remove(w http.ResponseWriter, r *http.Request, c member
 	return err
 }
 
-// users returns the names of the services that use a payload, or that would use it after an automatic rollback.
-func (h payloadHandlers) users(v *store.View, id string) []string {
+// usersOf returns the names of the services that use a payload, or that would use it after an automatic rollback.
+func usersOf(v *store.View, id string) []string {
 	var out []string
-	for _, s := range v.Services() {
-		if slices.ContainsFunc(s.PossibleSpecs(), func(one *swarm.ServiceSpec) bool {
-			c := one.TaskTemplate.ContainerSpec
-			return c != nil && slices.Contains(h.refs(c), id)
-		}) {
-			out = append(out, s.Spec.Name)
-		}
+	for _, s := range byPayload.Find(v, id) {
+		out = append(out, s.Spec.Name)
 	}
 	return out
 }
+
+var byPayload = store.IndexServices("payload", func(s *store.Service) (ids []string) {
+	for _, one := range s.PossibleSpecs() {
+		if c := one.TaskTemplate.ContainerSpec; c != nil {
+			for _, r := range c.Secrets {
+				ids = append(ids, r.SecretID)
+			}
+			for _, r := range c.Configs {
+				ids = append(ids, r.ConfigID)
+			}
+		}
+	}
+	return ids
+})

@@ -47,7 +47,11 @@ func checkHTTP(v *store.View, s *swarm.ServiceSpec, selfID string, translated ma
 	}
 	const self = "~" // sorts after all IDs
 	services := []web.Service{{ID: self, Name: s.Name, Labels: s.Labels, Created: time.Unix(1<<40, 0)}}
-	for _, o := range v.Services() {
+	rivals := byHost.Find(v, hostsOf(s.Labels)...)
+	if len(translated) > 0 {
+		rivals = v.Services()
+	}
+	for _, o := range rivals {
 		if o.ID != selfID && label.AsksHTTP(o.Spec.Labels) {
 			labels := o.Spec.Labels
 			if r, ok := translated[o.Spec.Name]; ok { // a router of s may take a path from o
@@ -62,6 +66,19 @@ func checkHTTP(v *store.View, s *swarm.ServiceSpec, selfID string, translated ma
 		}
 	}
 	return nil
+}
+
+var byHost = store.IndexServices("host", func(s *store.Service) []string { return hostsOf(s.Spec.Labels) })
+
+// hostsOf returns the host names that routes serve or redirect.
+func hostsOf(labels map[string]string) (hosts []string) {
+	if label.AsksHTTP(labels) {
+		routes, _ := route.Parse(labels) // invalid ones are not served
+		for _, r := range routes {
+			hosts = append(append(hosts, r.Hosts...), r.Redirects...)
+		}
+	}
+	return hosts
 }
 
 // checkRoutes returns an error if the labels of routes are invalid.
@@ -93,7 +110,7 @@ func HTTPWarnings(v *store.View, s *swarm.ServiceSpec) []string {
 		return append(out, takenPorts(v, s)...)
 	}
 	routes, _ := route.Parse(plan.HTTPLabels(s.Labels))
-	for _, o := range v.Services() {
+	for _, o := range byPort.Find(v, "80", "443") {
 		for _, p := range o.Endpoint.Ports {
 			if !slices.Contains([]uint32{80, 443}, p.PublishedPort) || p.Protocol != network.TCP {
 				continue

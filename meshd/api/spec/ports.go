@@ -2,6 +2,7 @@ package spec
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -46,14 +47,22 @@ func requestedPorts(spec *swarm.ServiceSpec) []publishedPort {
 	return out
 }
 
+var byPort = store.IndexServices("port", func(s *store.Service) (numbers []string) {
+	for _, p := range portsOf(s) {
+		numbers = append(numbers, fmt.Sprint(p.PublishedPort))
+	}
+	return numbers
+})
+
 // checkPorts returns an error if another service publishes one of the ports of a spec on the same addresses. A port in mode ingress is
 // in use on every node, so it also conflicts with mode host. Two services may publish a port in mode host, because
 // their tasks can be on different nodes. checkPorts reads each published port only once, because services may
 // publish thousands of them. A conflict that is stored already prevents no update of either service.
 func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	requested := map[hostPort][]publishedPort{}
+	var numbers []string
 	for _, p := range requestedPorts(spec) {
-		requested[p.hostPort] = append(requested[p.hostPort], p)
+		requested[p.hostPort], numbers = append(requested[p.hostPort], p), append(numbers, fmt.Sprint(p.port))
 	}
 	if len(requested) == 0 {
 		return nil
@@ -62,7 +71,7 @@ func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	known := func(p, used publishedPort, other *store.Service) bool {
 		return stored != nil && slices.Contains(requestedPorts(&stored.Spec), p) && checkConflict(p, stored.Spec.Labels, used, other) != nil
 	}
-	for _, other := range v.Services() {
+	for _, other := range byPort.Find(v, numbers...) {
 		if other.ID == selfID {
 			continue
 		}

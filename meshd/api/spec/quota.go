@@ -24,6 +24,14 @@ func CheckGrowth(v *store.View, s *store.Service) error {
 // checkTasks returns an error if the services of the swarm would request more tasks than allowed. A service that
 // is already above the limit can still be changed if it does not request more tasks than before.
 func checkTasks(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
+	stored := v.Service(selfID)
+	if nodes := v.NodeCount(); spec.Mode.ReplicatedJob == nil && services.Tasks(spec.Mode, nodes) <= tasksOf(stored, nodes) {
+		return nil
+	}
+	return v.CheckQuota(func(v *store.View) (bool, error) { return sumTasks(v, spec, selfID) })
+}
+
+func sumTasks(v *store.View, spec *swarm.ServiceSpec, selfID string) (ample bool, err error) {
 	nodes := v.NodeCount()
 	requested, limit := services.Tasks(spec.Mode, nodes), limits.Tasks(v.Cluster())
 	before, others := 0, 0
@@ -37,14 +45,23 @@ func checkTasks(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	}
 	const advice = "raise the limit with \"meshctl swarm update --max-tasks\" if the managers have enough memory"
 	if j := spec.Mode.ReplicatedJob; j != nil && j.MaxConcurrent != nil && *j.MaxConcurrent > uint64(max(limit, before)) {
-		return fault.Invalid("service %s: MaxConcurrent is %d, but all services of this swarm together may have at most %d tasks; %s",
+		return false, fault.Invalid("service %s: MaxConcurrent is %d, but all services of this swarm together may have at most %d tasks; %s",
 			spec.Name, *j.MaxConcurrent, limit, advice)
 	}
 	if requested <= before || requested+others <= limit {
-		return nil
+		return store.Ample(requested-before, limit-others-before), nil
 	}
-	return fault.Invalid("service %s requests %d tasks, but all services of this swarm together may have at most %d, and the others request %d; %s",
+	return false, fault.Invalid(
+		"service %s requests %d tasks, but all services of this swarm together may have at most %d, and the others request %d; %s",
 		spec.Name, requestedTasks(spec.Mode, requested), limit, others, advice)
+}
+
+// tasksOf returns how many tasks a service requests. It may be nil.
+func tasksOf(s *store.Service, nodes int) int {
+	if s == nil {
+		return 0
+	}
+	return services.Tasks(s.Spec.Mode, nodes)
 }
 
 // publishUsage is what the published ports and the DNS names of a service use on nodes and managers.
@@ -92,13 +109,16 @@ func publishUsageOf(spec *swarm.ServiceSpec, nodes int) (p publishUsage) {
 func checkPublished(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	nodes := v.NodeCount()
 	requested := publishUsageOf(spec, nodes)
-	if requested == (publishUsage{}) {
+	if stored := v.Service(selfID); requested == (publishUsage{}) || stored != nil && requested == publishUsageOf(&stored.Spec, nodes) {
 		return nil
 	}
+	return v.CheckQuota(func(v *store.View) (bool, error) { return sumPublished(v, spec.Name, selfID, requested) })
+}
+
+func sumPublished(v *store.View, name, selfID string, requested publishUsage) (ample bool, err error) {
 	var before, others publishUsage
 	names := limits.Names(v.Cluster())
-	for _, o := range v.Services() {
-		p := publishUsageOf(&o.Spec, nodes)
+	for o, p := range usages.of(v.Services(), v.NodeCount()) {
 		if o.ID == selfID {
 			before = p
 			continue
@@ -115,6 +135,7 @@ func checkPublished(v *store.View, spec *swarm.ServiceSpec, selfID string) error
 		}
 		others.text += p.text
 	}
+	ample = true
 	for _, c := range []struct {
 		requested, before, others, limit int
 		text                             string
@@ -126,11 +147,12 @@ func checkPublished(v *store.View, spec *swarm.ServiceSpec, selfID string) error
 		{requested.text, before.text, others.text, limits.ServiceText, "has labels, aliases and port names of %d bytes, counted for each network"},
 	} {
 		if c.requested > c.before && c.requested+c.others > c.limit {
-			return fault.Invalid("service %s "+c.text+"; all services of this swarm together may have at most %d, and the others have %d",
-				spec.Name, c.requested, c.limit, c.others)
+			return false, fault.Invalid("service %s "+c.text+"; all services of this swarm together may have at most %d, and the others have %d",
+				name, c.requested, c.limit, c.others)
 		}
+		ample = ample && store.Ample(c.requested-c.before, c.limit-c.others-c.before)
 	}
-	return nil
+	return ample, nil
 }
 
 // requestedTasks returns the number of tasks in the spec. It may be larger than counted, because services.Tasks

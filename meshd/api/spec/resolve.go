@@ -31,7 +31,10 @@ func Admit(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error {
 		return err
 	}
 	if old == nil {
-		if err := CheckObjectCount("service", len(v.Services()), limits.Services); err != nil {
+		err := v.CheckQuota(func(v *store.View) (bool, error) {
+			return store.Ample(1, limits.Services-v.ServiceCount()), CheckObjectCount("service", v.ServiceCount(), limits.Services)
+		})
+		if err != nil {
 			return err
 		}
 		return resolve(v, spec, "")

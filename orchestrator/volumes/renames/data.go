@@ -72,6 +72,18 @@ func shared(a, b *store.Service) []data {
 	return common(writtenBy(a, &a.Spec.TaskTemplate), writtenBy(b, &b.Spec.TaskTemplate))
 }
 
+// mayShare returns the services of which some version may write to a part of the data.
+func mayShare(v *store.View, all []data) []*store.Service {
+	if len(all) == 0 {
+		return nil
+	}
+	var names []string
+	for _, d := range all {
+		names = append(names, d.name)
+	}
+	return v.ServicesMounting(names...)
+}
+
 // wanted returns the data of the current version of a service.
 func wanted(s *store.Service) []data { return dataOf(s, &s.Spec.TaskTemplate) }
 

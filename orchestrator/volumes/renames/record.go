@@ -21,10 +21,7 @@ func Record(tx *store.Tx, old, next *store.Service, restored bool) error {
 	}
 	next.SentIn = deploy
 	next.Succeeds = slices.DeleteFunc(slices.Clone(next.Succeeds), func(id string) bool { return tx.Service(id) == nil })
-	if len(writtenBy(next, &next.Spec.TaskTemplate)) == 0 {
-		return nil
-	}
-	for _, o := range tx.Services() {
+	for _, o := range mayShare(tx.View, writtenBy(next, &next.Spec.TaskTemplate)) {
 		switch {
 		case o.ID == next.ID, o.Stack() != next.Stack() && !duplicates(o, next):
 		case !restored && o.SentIn == deploy && len(shared(next, o)) > 0:
@@ -60,7 +57,7 @@ func RefuseComeback(v *store.View, old, s *store.Service) error {
 	if s.Stack() == "" || len(gained) == 0 || idle(s) {
 		return nil
 	}
-	for _, o := range v.Services() {
+	for _, o := range mayShare(v, gained) {
 		if o.Stack() != s.Stack() || o.SentIn == s.SentIn || idle(o) || !alike(o, s) || slices.Contains(o.Succeeds, s.ID) {
 			continue
 		}

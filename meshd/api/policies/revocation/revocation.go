@@ -11,7 +11,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/meshd/web/traefik"
 	"github.com/meshd/meshd/meshd/web/traefik/stored"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
@@ -116,12 +115,18 @@ func leftOpen(v *store.View, s *store.Service) (all bool, nodes []string) {
 	return losesPort(s.Endpoint.Spec.Ports, ports(s.Active())), nodes
 }
 
+// byGuard finds services by the secrets with the users and client authorities of their routes.
+var byGuard = store.IndexServices("guard", func(s *store.Service) (secrets []string) {
+	for _, r := range routes(s.Active()) {
+		secrets = append(secrets, r.Auth, r.ClientCA)
+	}
+	return slices.DeleteFunc(secrets, func(name string) bool { return name == "" })
+})
+
 func ofSecret(v *store.View, secret *store.Secret) (r dispatcher.Revocation) {
 	name := secret.Spec.Name
-	for _, s := range v.Services() {
-		if slices.ContainsFunc(routes(s.Active()), func(r route.Route) bool { return r.Auth == name || r.ClientCA == name }) {
-			r.Names = append(r.Names, namesOf(s)...)
-		}
+	for _, s := range byGuard.Find(v, name) {
+		r.Names = append(r.Names, namesOf(s)...)
 	}
 	if r.Names != nil {
 		r.Names = slices.Insert(r.Names, 0, "secret/"+name, "id/"+secret.ID)

@@ -30,7 +30,18 @@ func Translate(v *store.View, next *swarm.ServiceSpec) map[string]traefik.Result
 	return traefik.Translate(input(v, next))
 }
 
+// concerned has the services with labels for Traefik, under the empty string.
+var concerned = store.IndexServices("traefik", func(s *store.Service) []string {
+	if traefik.Concerns(s.Spec.Labels) || traefik.Concerns(s.Active().Labels) {
+		return []string{""}
+	}
+	return nil
+})
+
 func input(v *store.View, next *swarm.ServiceSpec) (services []traefik.Service, cfg traefik.Config) {
+	if len(concerned.Find(v, "")) == 0 && (next == nil || !traefik.Concerns(next.Labels)) {
+		return nil, cfg
+	}
 	all, planned := v.Services(), next != nil
 	slices.SortFunc(all, func(a, b *store.Service) int {
 		return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
