@@ -257,7 +257,7 @@ const (
 
 // Run applies views until ctx ends.
 func (d *Dataplane) Run(ctx context.Context) error {
-	retry := firstRetry
+	retry, outrun := firstRetry, 0
 	timer := time.NewTimer(checkPeriod)
 	defer timer.Stop()
 	if d.cfg.Resetter != nil {
@@ -288,7 +288,22 @@ func (d *Dataplane) Run(ctx context.Context) error {
 			retry = firstRetry
 		}
 		timer.Reset(next)
+		if outrun++; len(d.wake) == 0 {
+			outrun = 0
+		} else if outrun >= burstRounds {
+			tick.Sleep(ctx, burstPause(d.View()))
+		}
 	}
+}
+
+// A round takes time for each service, changed or not. So while a deploy sends changes faster than rounds end, they are collected.
+const burstRounds, pausePerService, maxBurstPause = 3, 100 * time.Microsecond, 250 * time.Millisecond
+
+func burstPause(view agent.View) (pause time.Duration) {
+	for _, n := range view.Networks {
+		pause += time.Duration(len(n.Services)) * pausePerService
+	}
+	return min(pause, maxBurstPause)
 }
 
 // apply compiles the newest view and applies it: first policy, then routes, then the load balancer that uses them, then the HTTP proxy and names. After an error in one
