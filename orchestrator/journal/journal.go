@@ -158,7 +158,7 @@ func (j *Journal) add(entries []Entry, index uint64) {
 	defer j.mu.Unlock()
 	j.entries = append(j.entries, entries...)
 	if n := len(j.entries) - maxEntries; n > 0 {
-		j.entries = slices.Clone(j.entries[n:])
+		j.entries = j.entries[n:] // append drops the others when it grows the slice
 	}
 	j.index = index
 	close(j.updated)

@@ -45,15 +45,7 @@ type slot struct {
 // slots groups the tasks by slot number and node. All slots share three allocations,
 // because most reconciliations of a large service find little to change.
 func (r *reconciler) slots() []*slot {
-	tasks := make([]*store.Task, 0, len(r.tasks))
-	for _, t := range r.tasks {
-		if t.DesiredState != swarm.TaskStateRemove {
-			tasks = append(tasks, t)
-		}
-	}
-	slices.SortFunc(tasks, func(a, b *store.Task) int {
-		return cmp.Or(cmp.Compare(a.Slot, b.Slot), cmp.Compare(r.nodeOf(a), r.nodeOf(b)), newestFirst(a, b))
-	})
+	tasks := r.bySlot()
 	slab, wanted, out := make([]slot, 0, len(tasks)), make([]*store.Task, 0, len(tasks)), make([]*slot, 0, len(tasks))
 	for len(tasks) > 0 {
 		number, node, end := tasks[0].Slot, r.nodeOf(tasks[0]), 1
@@ -237,3 +229,29 @@ func (r *reconciler) sortOut(s *slot) (changed []*store.Task) {
 
 // starting reports whether a task has not started yet.
 func starting(t *store.Task) bool { return tasklife.Before(t.Status.State, swarm.TaskStateRunning) }
+
+// bySlot returns the tasks that are not being removed, sorted by slot and then newest first. Tasks are scattered in memory, so it
+// sorts copies of their numbers.
+func (r *reconciler) bySlot() []*store.Task {
+	type entry struct {
+		slot int
+		task *store.Task
+	}
+	entries := make([]entry, 0, len(r.tasks))
+	for _, t := range r.tasks {
+		if t.DesiredState != swarm.TaskStateRemove {
+			entries = append(entries, entry{t.Slot, t})
+		}
+	}
+	slices.SortFunc(entries, func(a, b entry) int {
+		if a.slot != b.slot {
+			return cmp.Compare(a.slot, b.slot)
+		}
+		return cmp.Or(cmp.Compare(r.nodeOf(a.task), r.nodeOf(b.task)), newestFirst(a.task, b.task))
+	})
+	tasks := make([]*store.Task, len(entries))
+	for i, e := range entries {
+		tasks[i] = e.task
+	}
+	return tasks
+}
