@@ -24,26 +24,24 @@ type projectRow struct {
 
 // ListAll prints the stacks whose names match, as "docker compose ls" prints projects.
 func ListAll(ctx context.Context, cli command.Cli, names *regexp.Regexp, o ListOptions) error {
-	services, err := cli.Client().ServiceList(ctx, client.ServiceListOptions{Filters: client.Filters{}.Add("label", convert.LabelNamespace)})
+	inStack := client.Filters{}.Add("label", convert.LabelNamespace)
+	services, err := cli.Client().ServiceList(ctx, client.ServiceListOptions{Filters: inStack})
 	if err != nil {
 		return err
 	}
-	counts := map[string]map[string]int{}
+	all, err := cli.Client().TaskList(ctx, client.TaskListOptions{Filters: inStack})
+	if err != nil {
+		return err
+	}
+	counts, tasks := map[string]map[string]int{}, replicasByService(all.Items)
 	for _, service := range services.Items {
 		s := Stack{cli, service.Spec.Labels[convert.LabelNamespace]}
-		if counts[s.Name] != nil || !names.MatchString(s.Name) {
-			continue
+		if counts[s.Name] == nil {
+			counts[s.Name] = map[string]int{}
 		}
-		tasks, err := s.replicas(ctx)
-		if err != nil {
-			return err
-		}
-		counts[s.Name] = map[string]int{}
-		for _, service := range services.Items {
-			for _, t := range tasks[service.ID] {
-				if r := s.rowOf(service, t); o.shows(r, t) && !replaced(t, tasks[service.ID]) {
-					counts[s.Name][r.State]++
-				}
+		for _, t := range tasks[service.ID] {
+			if r := s.rowOf(service, t); names.MatchString(s.Name) && o.shows(r, t) && !replaced(t, tasks[service.ID]) {
+				counts[s.Name][r.State]++
 			}
 		}
 	}

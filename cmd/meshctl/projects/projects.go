@@ -49,13 +49,17 @@ func (s Stack) Services(ctx context.Context, names ...string) ([]swarm.Service, 
 // replicas returns the present and former tasks of the stack by the ID of their service, without hooks and one-off commands.
 func (s Stack) replicas(ctx context.Context) (map[string][]swarm.Task, error) {
 	all, err := s.CLI.Client().TaskList(ctx, client.TaskListOptions{Filters: s.filter()})
+	return replicasByService(all.Items), err
+}
+
+func replicasByService(all []swarm.Task) map[string][]swarm.Task {
 	tasks := map[string][]swarm.Task{}
-	for _, t := range all.Items {
+	for _, t := range all {
 		if isReplica(t) {
 			tasks[t.ServiceID] = append(tasks[t.ServiceID], t)
 		}
 	}
-	return tasks, err
+	return tasks
 }
 
 func isReplica(t swarm.Task) bool { return t.Labels[label.OneOff]+t.Labels[label.PreStart] == "" }
