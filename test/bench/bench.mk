@@ -50,6 +50,12 @@ bench-swarm: setup build ## services against Docker Swarm: encrypted, and in a t
 	go run ./test/bench -rounds $(ROUNDS) -encrypted swarm
 	go run ./test/bench $(COMPARE) swarm
 
+# ARGS="-only deploys -rounds 5 -seed 2" selects groups of operations, and changes the defaults.
+.PHONY: bench-operations
+bench-operations: setup build engine build/projects/docker-compose ## everyday operations, against Docker Swarm, Compose and the last release
+	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench/operations \
+		$(if $(BASE),-base "$(shell PATH="$(PATH)" test/tools/build-revision.sh '$(BASE)' ./cmd/meshctl)") $(ARGS)
+
 # From a finished build until three nodes serve it: Docker Swarm with a registry, and meshd without.
 bench-deploy: setup build engine build/registry/usr/bin/docker-registry ## from a build to all nodes, against Docker Swarm
 	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) deploy
@@ -94,6 +100,5 @@ bench-dns: setup build ## the resolver against others
 bench-scale: go-is-there ## a thousand simulated nodes
 	go run ./test/bench/scale $(ARGS)
 
-bench-compose: tools ## meshctl compose against Docker Compose and stack deploy
+bench-compose: tools ## meshctl compose against Docker Compose, until a service serves
 	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/suites/compose -run '^$$' -bench Serving -benchtime $(ROUNDS)x
-	@test/suites/docs/lab.sh -- "$(CURDIR)/test/suites/compose/bench.sh"

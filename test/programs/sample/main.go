@@ -15,6 +15,7 @@
 //	sample record FILE WHEN JOURNAL  add a record to FILE, and say in JOURNAL which ones were there
 //	sample plugin SOCKET DIR  be a volume plugin with directories in DIR, and a log plugin that discards everything
 //	sample sleep [DURATION]   wait (default: forever) until SIGTERM
+//	sample print N            print N lines of 200 bytes, and wait until SIGTERM
 //	sample hog                use 64 MiB of memory until SIGTERM
 //	sample exit CODE [DURATION]  exit with this status, at once or after that time
 //
@@ -98,6 +99,8 @@ func run(ctx context.Context, args []string) error {
 		return plugin(ctx, rest)
 	case "sleep":
 		return sleep(ctx, rest)
+	case "print":
+		return printLines(ctx, rest)
 	case "hog":
 		defer runtime.KeepAlive(strings.Repeat("x", 64<<20))
 		return sleep(ctx, nil)
@@ -111,7 +114,7 @@ func run(ctx context.Context, args []string) error {
 		return exitStatus(1)
 	}
 	return fmt.Errorf("unknown command %q: serve, get, probe, bench-serve, bench-client, transfer, udp, lookup, "+
-		"show, lock, record, plugin, sleep, hog or exit", command)
+		"show, lock, record, plugin, sleep, print, hog or exit", command)
 }
 
 // sleep accepts seconds, as sleep(1) does, or a Go duration. It returns nil after SIGTERM.
