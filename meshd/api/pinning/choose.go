@@ -120,11 +120,25 @@ func hostname(v *store.View, id string) string {
 	return "a former manager"
 }
 
+// pinnedByTag finds the services that name a tag with a digest.
+var pinnedByTag = store.IndexServices("pinned tag", func(s *store.Service) []string {
+	if image := sources.ImageOf(&s.Spec.TaskTemplate); strings.Contains(image, "@") {
+		if n := sources.Parse(image); n.Digest != "" {
+			return []string{n.Tagged()}
+		}
+	}
+	return nil
+})
+
 // FromRegistry returns the last updated service that has a registry's digest for a tag, or nil if there is none.
 func FromRegistry(v *store.View, n sources.Name) (last *store.Service) {
-	for _, s := range v.Services() {
-		runs := sources.Parse(sources.ImageOf(&s.Spec.TaskTemplate))
-		if runs.Tagged() == n.Tagged() && runs.Digest != "" && v.Image(runs.Key()) == nil && (last == nil || s.UpdatedAt.After(last.UpdatedAt)) {
+	local := map[string]bool{} // by image, which many services share
+	for _, s := range pinnedByTag.Find(v, n.Tagged()) {
+		image := sources.ImageOf(&s.Spec.TaskTemplate)
+		if _, known := local[image]; !known {
+			local[image] = v.Image(sources.Parse(image).Key()) != nil
+		}
+		if !local[image] && (last == nil || s.UpdatedAt.After(last.UpdatedAt)) {
 			last = s
 		}
 	}
