@@ -7,6 +7,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
 )
@@ -45,6 +46,7 @@ type part struct {
 	primaries []Primary
 	targets   []ipvs.Target // of the mesh network
 	served    []served      // of the mesh network
+	routes    route.Memo    // of the mesh network
 	egress    egressTasks   // of the mesh network
 	names     *zoneNames    // nil on the mesh network
 	callees   []web.Callee
@@ -94,7 +96,10 @@ func makePart(in local, n protocol.Network, old *part, c changes) *part {
 	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), hasPolicy: n.HasPolicy(), primaries: primariesOn(n)}
 	out.services, out.holds = loadBalanced(in, n, c.nodes)
 	if n.Ingress {
-		out.targets, out.served = publishedTargets(n, in.Self), servedByHost(in, n, c.nodes)
+		if old != nil {
+			out.routes = old.routes
+		}
+		out.targets, out.served = publishedTargets(n, in.Self), servedByHost(in, n, c.nodes, &out.routes)
 		out.egress = egressTasksOf(n, in.Self)
 		return out
 	}

@@ -46,13 +46,14 @@ type servedTask struct {
 }
 
 // servedByHost returns the mesh network's services that are routed by host name. It omits endpoints that are still starting.
-func servedByHost(in local, n protocol.Network, nodes map[string]node) []served {
+func servedByHost(in local, n protocol.Network, nodes map[string]node, routes *route.Memo) []served {
+	defer routes.Done()
 	var out []served
 	at := map[string]int{}
 	for _, s := range n.Services {
 		if label.AsksHTTP(s.Labels) {
 			at[s.ID] = len(out)
-			out = append(out, served{routed: route.Ports(s.Labels), service: webService(in, s)})
+			out = append(out, served{routed: route.PortsOf(routes.Parse(s.ID, s.Labels)), service: webService(in, s)})
 		}
 	}
 	if len(out) == 0 {

@@ -208,6 +208,11 @@ func key(name, setting string) string {
 // Ports returns the sorted ports that a service's routes forward to. The first is zero if a route uses the default port.
 func Ports(labels map[string]string) []uint16 {
 	routes, _ := Parse(labels)
+	return PortsOf(routes)
+}
+
+// PortsOf is like Ports for parsed routes.
+func PortsOf(routes []Route) []uint16 {
 	var ports []uint16
 	for _, r := range routes {
 		ports = append(ports, r.Port)
@@ -219,6 +224,11 @@ func Ports(labels map[string]string) []uint16 {
 // Secrets returns the names of the secrets that the routes of a service need, sorted.
 func Secrets(labels map[string]string) []string {
 	routes, _ := Parse(labels)
+	return SecretsOf(routes)
+}
+
+// SecretsOf is like Secrets for parsed routes.
+func SecretsOf(routes []Route) []string {
 	var names []string
 	for _, r := range routes {
 		for _, name := range []string{r.Certificate, r.DNS, r.Auth, r.ClientCA, r.TaskTLS.CA} {

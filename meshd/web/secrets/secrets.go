@@ -41,6 +41,7 @@ type Cache struct {
 	cfg Config
 
 	mu       sync.Mutex
+	routes   route.Memo
 	names    []string // the secrets that services refer to
 	guards   []string // those with users or client authorities
 	stamp    string   // the last argument of Of
@@ -59,17 +60,18 @@ func (c *Cache) Of(services []web.Service, acme web.ACME, stamp string) (_ map[s
 	if acme.Binding != "" && len(services) > 0 {
 		names = append(names, acme.Binding)
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer c.routes.Done()
 	for _, s := range services {
-		names = append(names, route.Secrets(s.Labels)...)
-		routes, _ := route.Parse(s.Labels)
+		routes := c.routes.Parse(s.ID, s.Labels)
+		names = append(names, route.SecretsOf(routes)...)
 		for _, r := range routes {
 			guards = append(guards, r.Auth, r.ClientCA)
 		}
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.guards = guards
 	if !slices.Equal(c.names, names) || c.stamp != stamp {
 		c.names, c.stamp, c.fetched = names, stamp, time.Time{}
