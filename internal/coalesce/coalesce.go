@@ -29,7 +29,8 @@ func (w *Writer) Write(data []byte) (int, error) {
 	if w.err != nil {
 		return 0, w.err
 	}
-	if w.waiting = append(w.waiting, data...); len(w.waiting) >= size {
+	w.waiting = append(w.waiting, data...)
+	if len(w.waiting) >= size {
 		return len(data), w.flushLocked()
 	}
 	if w.timer == nil {

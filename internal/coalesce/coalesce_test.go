@@ -23,7 +23,8 @@ func TestLinesArriveWholeAndSoon(t *testing.T) {
 		}
 		for began := time.Now(); got.Len() < want.Len(); {
 			part := <-sent
-			if got.WriteString(part); !strings.HasSuffix(part, "\n") || time.Since(began) > delay {
+			got.WriteString(part)
+			if !strings.HasSuffix(part, "\n") || time.Since(began) > delay {
 				t.Fatalf("got a part that ends in %q after %v", part[len(part)-5:], time.Since(began))
 			}
 		}

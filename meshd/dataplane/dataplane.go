@@ -288,7 +288,8 @@ func (d *Dataplane) Run(ctx context.Context) error {
 			retry = firstRetry
 		}
 		timer.Reset(next)
-		if outrun++; len(d.wake) == 0 {
+		outrun++
+		if len(d.wake) == 0 {
 			outrun = 0
 		} else if outrun >= burstRounds {
 			tick.Sleep(ctx, burstPause(d.View()))

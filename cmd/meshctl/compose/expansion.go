@@ -40,7 +40,8 @@ type expansion struct {
 }
 
 func (e *expansion) add(file string, size int) error {
-	if e.total += size; e.total > maxExpanded {
+	e.total += size
+	if e.total > maxExpanded {
 		return fmt.Errorf("%s: with its variables, aliases and port ranges, the project expands to more than the limit of %d MiB",
 			file, maxExpanded>>20)
 	}
@@ -85,7 +86,8 @@ func (e *expansion) parseDotEnv(file string, text []byte, vars map[string]string
 		if !found {
 			value, found = vars[name]
 		}
-		if tooLarge = e.add(file, len(value)); tooLarge != nil {
+		tooLarge = e.add(file, len(value))
+		if tooLarge != nil {
 			return "", true
 		}
 		return value, found
@@ -136,11 +138,13 @@ func (e *expansion) sizeOf(node *yaml.Node, key string, known map[*yaml.Node]int
 		if node.Kind == yaml.MappingNode && i%2 == 1 {
 			key = node.Content[i-1].Value
 		}
-		if size += e.sizeOf(child, key, known); size > maxExpanded {
+		size += e.sizeOf(child, key, known)
+		if size > maxExpanded {
 			break
 		}
 	}
-	if size = min(size, maxExpanded+1); node.Anchor != "" {
+	size = min(size, maxExpanded+1)
+	if node.Anchor != "" {
 		known[node] = size
 	}
 	return size

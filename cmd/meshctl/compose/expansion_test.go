@@ -57,7 +57,8 @@ func TestExpandingProjectsAreRefused(t *testing.T) {
 			if err := loadFile(t, path); !literal && !strings.Contains(fmt.Sprint(err), "limit of 16 MiB") {
 				t.Errorf("as a stack: %.200v", err)
 			}
-			if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 1<<30 {
+			runtime.ReadMemStats(&after)
+			if after.TotalAlloc-before.TotalAlloc > 1<<30 {
 				t.Errorf("it has allocated %d MiB", (after.TotalAlloc-before.TotalAlloc)>>20)
 			}
 		})

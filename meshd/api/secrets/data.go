@@ -58,7 +58,8 @@ func sizeOf(all []payload) (size int) {
 
 // checkSize returns an error if the data of all objects has no room for size more bytes.
 func (h payloadHandlers) checkSize(all []payload, size int) error {
-	if size += sizeOf(all); size > limits.Data {
+	size += sizeOf(all)
+	if size > limits.Data {
 		return fault.New(http.StatusConflict, "the data of all %ss would have %d bytes; at most %d are allowed; remove some", h.kind, size, limits.Data)
 	}
 	return nil

@@ -25,7 +25,8 @@ func TestMemoReturnsWhatParseDoes(t *testing.T) {
 				t.Fatalf("the routes of %v differ", labels)
 			}
 		}
-		if m.Done(); len(m.last) != count {
+		m.Done()
+		if len(m.last) != count {
 			t.Fatalf("it remembers %d services of %d", len(m.last), count)
 		}
 	}

@@ -51,7 +51,8 @@ func lastTimes(times []int64, n int, stream logs.Stream) []int64 {
 	}
 	_ = stream.Read(func(e logs.Entry) error { // the second pass reports errors
 		if e.Error == "" {
-			if times = append(times, e.Time.UnixNano()); len(times)/2 > n {
+			times = append(times, e.Time.UnixNano())
+			if len(times)/2 > n {
 				times = cut()
 			}
 		}

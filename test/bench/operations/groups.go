@@ -87,7 +87,9 @@ func reads(t *trial) {
 	if t.name == peer {
 		return
 	}
-	for _, line := range []string{"problem ls", "service stats", "compose ls", "policy ls", "http ls", "stack history stack0", "volume ls --all-nodes"} {
+	for _, line := range []string{
+		"problem ls", "service stats", "compose ls", "policy ls", "http ls", "stack history stack0", "volume ls --all-nodes",
+	} {
 		t.timeCommand(operation{name: "meshctl " + line, grows: true}, "meshctl "+line)
 	}
 	get(operation{name: "GET /metrics", grows: true}, "/metrics", discard)
@@ -139,8 +141,8 @@ func join(t *trial) {
 	t.node = 0
 	t.run("docker node rm --force node3")
 	t.node = 2
-	address := t.nodes[0].Address + ":2377"
-	t.timeCommand(operation{name: "docker swarm join", peer: "docker swarm join", goal: 1}, "docker swarm join --token "+token.String()+address)
+	const name = "docker swarm join"
+	t.timeCommand(operation{name: name, peer: name, goal: 1}, fmt.Sprintf("%s --token %s %s:2377", name, &token, t.nodes[0].Address))
 	t.node = 0
 	t.await("docker node ls", "Ready", len(t.nodes))
 }

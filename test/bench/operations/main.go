@@ -1,7 +1,7 @@
 // Command operations times everyday operations with Docker Swarm, the last release and this build in one run.
 //
-// It measures clusters of the usual size and of ten times that. It prints the worst ratios first, and fails if an operation grows faster than
-// its input.
+// It measures clusters of the usual size and of ten times that. It prints the worst ratios first, and fails if an operation grows faster
+// than its input.
 package main
 
 import (
@@ -48,7 +48,8 @@ func run(ctx context.Context) (err error) {
 	flag.Uint64Var(&o.seed, "seed", 1, "seed of the stack files")
 	only := flag.String("only", "", "regular expression that selects groups of operations by name")
 	flag.Parse()
-	if o.only, err = regexp.Compile(*only); err != nil {
+	o.only, err = regexp.Compile(*only)
+	if err != nil {
 		return err
 	}
 	dir, err := os.MkdirTemp("", "meshd-operations")
@@ -88,7 +89,8 @@ func measure(ctx context.Context, o options, dir string, systems []*system, r *r
 				}
 				for _, s := range systems {
 					t := &trial{system: s, ctx: ctx, options: o, report: r, size: size, round: round, dir: dir}
-					if g.run(t); t.err != nil {
+					g.run(t)
+					if t.err != nil {
 						return fmt.Errorf("%s, %s: %w", s.name, g.name, t.err)
 					}
 				}

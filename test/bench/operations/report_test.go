@@ -18,7 +18,8 @@ func TestWorstRatioComesFirstAndGrowthFails(t *testing.T) {
 	if err := r.print(&out); err == nil || err.Error() != "write grows faster than its input: from 1000 ms to 9000" {
 		t.Errorf("got the error %v", err)
 	}
-	if want := "| write | 1000 | 9000 | 3000 | 3.00 |  |  |\n| deploy | 1000 | 9000 | 9000 | 1.00 |  |  |\n"; !strings.HasSuffix(out.String(), want) {
+	want := "| write | 1000 | 9000 | 3000 | 3.00 |  |  |\n| deploy | 1000 | 9000 | 9000 | 1.00 |  |  |\n"
+	if !strings.HasSuffix(out.String(), want) {
 		t.Errorf("got\n%swant at its end\n%s", &out, want)
 	}
 }

@@ -25,7 +25,8 @@ type system struct {
 func (s *system) labName() string { return labname.Of("ops" + s.name) }
 
 func (s *system) up(ctx context.Context, o options, dir string) (err error) {
-	if s.programs, err = filepath.Abs(s.programs); err != nil {
+	s.programs, err = filepath.Abs(s.programs)
+	if err != nil {
 		return err
 	}
 	daemon := filepath.Join(dir, s.name) // the lab's engines reach no registry
@@ -43,7 +44,8 @@ func (s *system) up(ctx context.Context, o options, dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.nodes, err = s.lab.Ls(ctx); err != nil {
+	s.nodes, err = s.lab.Ls(ctx)
+	if err != nil {
 		return err
 	}
 	return s.lab.Load(ctx, o.image)

@@ -36,7 +36,8 @@ type trial struct {
 func (t *trial) time(op operation, step func()) {
 	t.rest()
 	began := time.Now()
-	if step(); t.err == nil {
+	step()
+	if t.err == nil {
 		t.report.add(op, t.name, t.size, time.Since(began))
 	}
 }
@@ -68,7 +69,8 @@ func (t *trial) runTo(out io.Writer, line string) {
 func (t *trial) await(line, text string, n int) {
 	for end := time.Now().Add(3 * time.Minute); t.err == nil; tick.Sleep(t.ctx, 200*time.Millisecond) {
 		var out strings.Builder
-		if t.runTo(&out, line); strings.Count(out.String(), text) == n {
+		t.runTo(&out, line)
+		if strings.Count(out.String(), text) == n {
 			return
 		} else if time.Now().After(end) {
 			t.err = fmt.Errorf("%s: want %q %d times, got %s", line, text, n, &out)
