@@ -155,7 +155,7 @@ const ruledServices, rulesEach = 500, 20
 
 // ruledRoutes starts tasks with rules beside 10,000 further rules, and returns their paths across nodes.
 func (b *netBench) ruledRoutes(ctx context.Context) ([]route, error) {
-	t, err := b.startTasks(ctx, map[string]string{"mesh.allow.from": "caller", "mesh.allow.to": "near, far, tunnelled"})
+	t, err := b.startTasks(ctx, map[string]string{"mesh.allow.from": "caller, outside", "mesh.allow.to": "near, far, tunnelled"})
 	if err != nil {
 		return nil, err
 	}
