@@ -180,7 +180,7 @@ func (b benchmark) inLab(ctx context.Context, purpose, meshd, image string, use 
 	l, err := lab.Up(ctx, lab.Options{
 		Name: name, Nodes: b.nodes, Managers: b.managers, Meshd: runs, Progress: os.Stderr,
 		EngineBridge: flag.Arg(0) == "net", Bare: flag.Arg(0) == "vpn",
-		Trusted: !*encrypted && flag.Arg(0) != "encryption" && purpose != "benchbase", // release 0.7 trusts every subnet
+		Trusted: !*encrypted && flag.Arg(0) != "encryption",
 	})
 	defer func() {
 		err = errors.Join(err, lab.Down(context.WithoutCancel(ctx), name, os.Stderr))

@@ -90,6 +90,7 @@ func measure(ctx context.Context, o options, dir string, systems []*system, r *r
 				for _, s := range systems {
 					t := &trial{system: s, ctx: ctx, options: o, report: r, size: size, round: round, dir: dir}
 					g.run(t)
+					t.rest() // its background work would slow down the next cluster's measurement
 					if t.err != nil {
 						return fmt.Errorf("%s, %s: %w", s.name, g.name, t.err)
 					}

@@ -39,7 +39,7 @@ func (s *system) up(ctx context.Context, o options, dir string) (err error) {
 	}
 	s.lab, err = lab.Up(ctx, lab.Options{
 		Name: s.labName(), Managers: 1, Meshd: daemon, EngineBridge: true, EngineSwarm: s.name == peer,
-		Trusted: s.name == ours, // like Docker Swarm and release 0.7
+		Trusted: s.name != peer, // Docker Swarm does not encrypt
 	})
 	if err != nil {
 		return err
