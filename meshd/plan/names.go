@@ -107,7 +107,8 @@ func sameShare(s *share, service protocol.Service, tasks []protocol.Endpoint) bo
 // sameEndpoint runs for each task at each change, too often for reflection. A test checks that it compares every field.
 func sameEndpoint(a, b protocol.Endpoint) bool {
 	return a.TaskID == b.TaskID && a.ServiceID == b.ServiceID && a.State == b.State && a.NodeID == b.NodeID && a.Slot == b.Slot &&
-		a.Name == b.Name && a.Hostname == b.Hostname && a.HostnameClaimed == b.HostnameClaimed && a.Egress == b.Egress && a.ContainerID == b.ContainerID &&
+		a.Name == b.Name && a.Hostname == b.Hostname && a.HostnameClaimed == b.HostnameClaimed && a.Egress == b.Egress &&
+		a.ContainerID == b.ContainerID && a.Finishing == b.Finishing &&
 		slices.Equal(a.Exposed, b.Exposed) && slices.Equal(a.Aliases, b.Aliases) && slices.Equal(a.Addrs, b.Addrs) && a.Workload.Equal(b.Workload)
 }
 

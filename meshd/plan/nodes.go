@@ -42,7 +42,7 @@ func (n node) unavailable() bool { return n.state >= nodeUnreachable }
 
 // lost reports whether an endpoint on the node loses even its open connections.
 func (n node) lost(e protocol.Endpoint) bool {
-	return n.state >= nodeDown || n.unmanaged && e.State != protocol.EndpointServing
+	return n.state >= nodeDown || n.unmanaged && e.State != protocol.EndpointServing && !e.Finishing
 }
 
 // nodesOf returns the nodes by ID.
@@ -54,7 +54,8 @@ func nodesOf(in Input) map[string]node {
 	}
 	for _, n := range in.Nodes {
 		state := stateOf(in, n, holders[underlay(n)] > 1)
-		facts := nodeFacts{Hostname: n.Hostname, DataAddr: n.DataAddr, state: state, unmanaged: n.Down && state < nodeDown}
+		unmanaged := n.Down && state < nodeDown && n.ID != in.Self // the first view after a return still has this node as down
+		facts := nodeFacts{Hostname: n.Hostname, DataAddr: n.DataAddr, state: state, unmanaged: unmanaged}
 		nodes[n.ID] = node{nodeFacts: facts, Labels: n.Labels}
 	}
 	return nodes

@@ -170,6 +170,22 @@ func TestDeadNodeDrains(t *testing.T) {
 	}
 }
 
+func TestConnectionsOnANodeWithoutMeshd(t *testing.T) {
+	for _, c := range []struct {
+		endpoint        int // the first is on this node
+		finishing, kept bool
+	}{{0, false, true}, {1, false, false}, {1, true, true}} {
+		in := fixture()
+		e := &in.Networks[1].Endpoints[c.endpoint]
+		e.State, e.Finishing = protocol.EndpointDraining, c.finishing
+		in.Nodes[c.endpoint].Down, in.Nodes[c.endpoint].Responds = true, true
+		backends := Compile(in).IPVS.Services[1].Backends
+		if slices.ContainsFunc(backends, func(b ipvs.Backend) bool { return b.Draining }) != c.kept {
+			t.Errorf("%+v: the backends are %+v", c, backends)
+		}
+	}
+}
+
 func TestDrainingTaskKeepsItsConnections(t *testing.T) {
 	in := fixture()
 	in.Networks[1].Endpoints[0].State = protocol.EndpointDraining

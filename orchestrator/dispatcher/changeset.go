@@ -99,7 +99,7 @@ func (c *changeSet) addTask(old, next *store.Task) {
 	if next == nil {
 		c.removed = append(c.removed, old.ID)
 	}
-	changed := was != is || !sameAttachments(old, next) || !sameAttachmentSpec(old, next)
+	changed := was != is || !sameAttachments(old, next) || !sameAttachmentSpec(old, next) || old.Finishing != next.Finishing
 	if changed && is != "" && (is == protocol.EndpointStarting || next.Attached()) {
 		c.announced = append(c.announced, next.ID)
 	}

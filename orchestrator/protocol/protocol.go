@@ -370,6 +370,8 @@ type Endpoint struct {
 	ContainerID string `json:",omitempty"`
 	Addrs       []netip.Addr
 	State       EndpointState
+	// Finishing keeps the connections of an endpoint that drains on a node without meshd. Others lose them, since nobody stops their tasks.
+	Finishing bool `json:",omitempty"`
 	// Aliases are additional names of an attachment.
 	Aliases []string `json:",omitempty"`
 	// Exposed are the TCP ports that the task's image names. They are set only on the ingress network,

@@ -52,6 +52,7 @@ type Task struct {
 	Displaced  bool      `json:",omitempty"` // a pinned slot needs its room
 	Stranded   bool      `json:",omitempty"` // its node went down after it had started
 	Reachable  bool      `json:",omitempty"` // it is stranded, but keeps its traffic: see Node.Responds
+	Finishing  bool      `json:",omitempty"` // it has just lost that traffic, and keeps its open connections
 	Returned   time.Time `json:",omitzero"`  // when the leader noticed that this node is back
 	Standby    bool      `json:",omitempty"` // it only tests whether a successor could run
 	PreparedOn string    `json:",omitempty"` // the node of the standby that came before it

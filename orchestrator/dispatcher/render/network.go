@@ -190,7 +190,7 @@ func Endpoint(v *store.View, t *store.Task, networkID string) (protocol.Endpoint
 	return protocol.Endpoint{
 		TaskID: t.ID, ServiceID: t.ServiceID, NodeID: t.NodeID, Slot: t.Slot,
 		Name: containerName(v, t), Hostname: host, HostnameClaimed: claimed,
-		ContainerID: containerID(t, state), Addrs: addrs, State: state,
+		ContainerID: containerID(t, state), Addrs: addrs, State: state, Finishing: t.Finishing,
 		Aliases: ownNames(v, t, networkID, host), Exposed: exposed, Egress: origin, Workload: workloadOf(v, t),
 	}, true
 }

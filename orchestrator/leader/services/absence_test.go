@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
@@ -147,4 +148,84 @@ func TestRecoveredTaskGetsItsTrafficBack(t *testing.T) {
 		cl.advance(2 * keptPoll)
 		cl.expectTraffic(residents)
 	})
+}
+
+func TestOpenConnectionsOutlastTheTraffic(t *testing.T) {
+	for name, c := range map[string]struct {
+		failed, writes, held, oldLevel bool
+		web, cache                     time.Duration
+	}{
+		"serving":                       {web: finishTime, cache: finishTime},
+		"failed":                        {failed: true},
+		"writing":                       {writes: true, cache: finishTime}, // only web gets a successor
+		"writing before a held version": {writes: true, held: true, cache: finishTime},
+		"level of 0.7":                  {oldLevel: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runCluster(t, func(cl *testCluster) {
+				defer cl.startScheduler()()
+				cl.nodes(2)
+				cl.settle([]resident{{name: "web", kind: movable, networks: 1}, {name: "cache", kind: globalEverywhere, networks: 1}})
+				for _, id := range []string{"web", "cache"} {
+					if c.failed {
+						cl.failed.Store(id+"n1", true)
+					}
+					if c.writes {
+						cl.mountShare(id)
+					}
+				}
+				if c.held {
+					cl.holdWithoutMounts("web")
+				}
+				if c.oldLevel {
+					cl.do(func(tx *store.Tx) {
+						next := *tx.Cluster()
+						next.Level = store.Floor
+						tx.Update(&next)
+					})
+				}
+				cl.node("n1", func(n *store.Node) { n.Status.State, n.Responds = swarm.NodeStateDown, true })
+				if web, cache := cl.timeFinishing(); web != c.web || cache != c.cache {
+					t.Errorf("web and cache keep their connections for %v and %v, want %v and %v", web, cache, c.web, c.cache)
+				}
+			})
+		})
+	}
+}
+
+func (cl *testCluster) mountShare(service string) {
+	cl.do(func(tx *store.Tx) {
+		s := *tx.Service(service)
+		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeBind, Source: "/nfs", Target: "/data"}}}
+		tx.Update(&s)
+	})
+}
+
+// holdWithoutMounts deploys a version of a service that has no mounts, and may not start.
+func (cl *testCluster) holdWithoutMounts(service string) {
+	cl.do(func(tx *store.Tx) {
+		s := *tx.Service(service)
+		s.PreviousSpec, s.Hold = new(s.Spec), &store.Hold{Serving: s.SpecVersion, Since: time.Now(), Failed: true}
+		s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{}
+		s.SpecVersion++
+		tx.Update(&s)
+		tx.Create(&store.Spec{ServiceID: s.ID, Number: s.SpecVersion, Template: s.Spec.TaskTemplate})
+	})
+}
+
+// timeFinishing returns for how long the tasks of two residents on n1 keep their connections without getting new ones.
+func (cl *testCluster) timeFinishing() (web, cache time.Duration) {
+	const step = 100 * time.Millisecond
+	times := map[string]time.Duration{}
+	for range 3 * finishTime / step {
+		cl.advance(step)
+		cl.store.View(func(v *store.View) {
+			for t := range v.EachTaskOnNode("n1") {
+				if t.Finishing && !tasklife.KeepsTraffic(t) {
+					times[t.ServiceID] += step
+				}
+			}
+		})
+	}
+	return times["web"].Round(time.Second), times["cache"].Round(time.Second)
 }

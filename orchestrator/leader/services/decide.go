@@ -86,6 +86,7 @@ func decide(s snapshot) decision {
 		serveUnhealthy(r.tasks, &d)
 		r.restarts.replaceAiling(&d)
 	}
+	r.evictor.letFinish(&d)
 	return d
 }
 

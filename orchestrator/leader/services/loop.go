@@ -103,7 +103,7 @@ func (l *Loop) Observe(e store.Event) {
 		old, _ := e.Old.(*store.Task)
 		if e.New == nil || old == nil || stage(old) != stage(o) || stuck(old) != stuck(o) || old.Standby != o.Standby || needsStopFirst(o) ||
 			old.DesiredState != o.DesiredState || old.NodeID != o.NodeID || old.MovesTo != o.MovesTo || old.Stranded != o.Stranded ||
-			old.Displaced != o.Displaced || tasklife.Ailing(old) || tasklife.Ailing(o) ||
+			old.Displaced != o.Displaced || old.Finishing != o.Finishing || tasklife.Ailing(old) || tasklife.Ailing(o) ||
 			old.Reloading() != o.Reloading() || tasklife.Unhealthy(o) || old.Claim != o.Claim || old.UpdatedAt.After(o.UpdatedAt) {
 			l.dirty[o.ServiceID] = true
 		}

@@ -56,12 +56,14 @@ func (e *evictor) strand(t *store.Task) *store.Task {
 	return &next
 }
 
-// isReachable reports whether a task on a node that is down still serves. A fenced one ends with its lease.
+// serves reports whether a task on a node that is down still serves. A fenced one ends with its lease.
+func (e *evictor) serves(t *store.Task) bool {
+	return e.nodes[t.NodeID].LacksOnlyDaemon() && tasklife.Serves(t) && !t.Fenced && (e.failed == nil || !e.failed(t))
+}
+
+// isReachable reports whether such a task is to get traffic.
 func (e *evictor) isReachable(t *store.Task) bool {
-	if !e.nodes[t.NodeID].LacksOnlyDaemon() || !tasklife.Serves(t) || t.Fenced || e.failed != nil && e.failed(t) {
-		return false
-	}
-	return e.service.Spec.Mode.Global == nil || e.isNewlyStranded(t) || !e.survey().Bypasses(t)
+	return e.serves(t) && (e.service.Spec.Mode.Global == nil || e.isNewlyStranded(t) || !e.survey().Bypasses(t))
 }
 
 // isNewlyStranded reports whether a task has had its traffic on a node that is down for less than keptPoll.
