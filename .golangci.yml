@@ -61,6 +61,10 @@ linters:
       # Unlike those of net/http, this Transport shares one dial among its requests, and this Server takes single connections.
       - text: 'SA1019: .*http2\.'
         linters: [staticcheck]
+      # All parts of the daemon open through one generic interface, which unparam does not see.
+      - path: ^meshd/[a-z]+\.go$
+        linters: [unparam]
+        text: '\.open - result'
       # A test asserts what it is about; what fails beside that shows there.
       - path: _test\.go$
         linters: [errcheck, errorlint, exhaustive, unparam]

@@ -95,6 +95,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 	defer detecting.Wait()
 	detecting.Go(func() { r.detectOutliers(ctx) })
 	pause := r.config.Resync
+	retry := tick.Backoff{Min: r.config.Retry, Max: r.config.Resync}
 	due, look := time.Now().Add(pause), time.Now().Add(r.config.Look)
 	for {
 		wait := min(time.Until(due), time.Until(look))
@@ -109,7 +110,8 @@ func (r *Reconciler) Run(ctx context.Context) error {
 		case <-r.wake:
 			timer.Stop()
 			if r.takeFailure() {
-				pause = r.config.Retry
+				retry.Reset()
+				pause = retry.Next()
 				due = time.Now().Add(pause)
 			}
 			continue
@@ -127,9 +129,10 @@ func (r *Reconciler) Run(ctx context.Context) error {
 		}
 		look = time.Now().Add(r.config.Look)
 		if err := r.resync(); err != nil {
-			pause = min(2*pause, r.config.Resync)
+			pause = retry.Next()
 			r.config.Logger.Error("load balancer update failed", "err", err, "retry", pause)
 		} else {
+			retry.Reset()
 			pause = r.config.Resync
 		}
 		due = time.Now().Add(pause)

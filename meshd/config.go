@@ -170,14 +170,11 @@ func (c Config) nodesFile() string    { return filepath.Join(c.StateDir, "nodes.
 func (c Config) recordFile() string   { return filepath.Join(c.StateDir, "connections.json") }
 func (c Config) logsDir() string      { return filepath.Join(c.StateDir, "logs") }
 func (c Config) imagesDir() string    { return filepath.Join(c.StateDir, "images") }
-func (c Config) volumesFile() string  { return filepath.Join(c.StateDir, "volumes.json") }
 func (c Config) proofFile() string    { return filepath.Join(c.StateDir, "trial.json") }
 func (c Config) hadEBPFFile() string  { return filepath.Join(c.StateDir, "had-ebpf") }
 func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver") }
 func (c Config) namesFile() string    { return filepath.Join(c.RunDir, "names.json") }
 func (c Config) meterFile() string    { return filepath.Join(c.RunDir, "meter.json") }
-func (c Config) callsFile() string    { return filepath.Join(c.RunDir, "calls.json") }
-func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") }
 func (c Config) floatingFile() string { return filepath.Join(c.RunDir, "floating.json") }
 func (c Config) movesFile() string    { return filepath.Join(c.RunDir, "moves.json") }
 func (c Config) witnessFile() string  { return filepath.Join(c.RunDir, "witness") }

@@ -5,14 +5,14 @@ import (
 	"fmt"
 
 	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/features/compose"
 	"github.com/meshd/meshd/meshd/membership"
-	"github.com/meshd/meshd/orchestrator/agent/runner"
 )
 
 // custodian connects the removals of volumes through the API with the agent, which exists only while the node is in a swarm.
 type custodian struct {
 	membership *membership.Membership
-	runner     *runner.Runtime
+	runner     *compose.Machine
 }
 
 // ProtectedVolumes implements engine.Custodian.

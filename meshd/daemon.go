@@ -6,16 +6,23 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshd/meshd/meshd/feature"
+	"github.com/meshd/meshd/meshd/features/access"
+	"github.com/meshd/meshd/meshd/features/alerts"
+	"github.com/meshd/meshd/meshd/features/backups"
+	"github.com/meshd/meshd/meshd/features/compose"
+	"github.com/meshd/meshd/meshd/features/dashboard"
+	"github.com/meshd/meshd/meshd/features/devices"
+	"github.com/meshd/meshd/meshd/features/floating"
+	"github.com/meshd/meshd/meshd/features/forward"
+	"github.com/meshd/meshd/meshd/features/images"
+	"github.com/meshd/meshd/meshd/features/policy"
+	"github.com/meshd/meshd/meshd/features/scaling"
+	"github.com/meshd/meshd/meshd/features/volumes"
+	"github.com/meshd/meshd/meshd/features/web"
 	"github.com/meshd/meshd/meshd/host/sockets"
-	"github.com/meshd/meshd/meshd/membership"
-	"github.com/meshd/meshd/meshd/selftest"
+	"github.com/meshd/meshd/meshd/node"
 )
-
-// Daemon is one running node, as the API sees it.
-type Daemon struct {
-	*membership.Membership
-	*selftest.Examiner
-}
 
 // Run runs a node's daemon until ctx ends or a loop of one of its parts fails. Containers keep running after that.
 func Run(ctx context.Context, cfg Config) error {
@@ -24,36 +31,28 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 
-	// The parts exist before they are opened, so that one can be told of a later one. It calls that only once all have started.
-	var (
-		in      = new(entrances)
-		web     = new(webProxy)
-		network = new(dataPlane)
-		tasks   = new(taskRuntime)
-		member  = new(clusterMember)
-		watch   = new(observation)
-		server  = new(apiServer)
-		cluster = clusterLink{member}
-	)
-
 	// Opening takes a part's sockets, files and kernel objects, and starting runs its loops. Both happen in this order, and stopping
-	// and closing in the opposite one. After a part has failed to open, the later ones are left out.
+	// and closing in the opposite one. A part knows only earlier ones. After a part has failed to open, the later ones are left out.
 	var all parts
 	defer all.close()
+	// The parts reach the cluster through the current node, once there is one.
+	cluster := new(node.Current)
 	// Clients wait at the sockets from now on, instead of being refused.
-	open(ctx, &all, in, cfg)
-	// The data plane hands its routes to the proxy, whose process runs only while a service needs it.
-	open(ctx, &all, web, webConfig{Config: cfg, in: in, cluster: cluster, network: network})
+	in := open[entrances](ctx, &all, cfg)
 	// It takes over what an earlier daemon has left in the kernel. It closes late, since the engine may still call its driver.
-	open(ctx, &all, network, dataPlaneConfig{Config: cfg, web: web, cluster: cluster})
-	// The engine's containers, images and volumes. It connects to the engine only when it needs to.
-	open(ctx, &all, tasks, taskConfig{Config: cfg, network: network, cluster: cluster, server: server})
-	// The member carries out the cluster's decisions with the two parts above, so it stops before them.
-	open(ctx, &all, member, memberConfig{Config: cfg, network: network, tasks: tasks, watch: watch, server: server})
-	// Metrics, checks and problems read all parts above.
-	open(ctx, &all, watch, observationConfig{Config: cfg, web: web, network: network, tasks: tasks, member: member})
+	kernel := open[kernel](ctx, &all, cfg)
+	// The data plane turns the cluster's state into that of the kernel, the resolver and the HTTP proxy.
+	network := open[dataPlane](ctx, &all, dataPlaneConfig{cfg, cluster, in, kernel})
+	// The engine's containers and images. It connects to the engine only when it needs to.
+	tasks := open[taskRuntime](ctx, &all, taskConfig{cfg, cluster, in, network})
+	// The features use the parts above, and the parts below call their hooks.
+	features := open[featureSet](ctx, &all, featureConfig{cfg, cluster, in, network, tasks})
+	// Metrics, checks and conditions read the parts above.
+	watch := open[observation](ctx, &all, observationConfig{cfg, cluster, network, tasks, features})
+	// The member joins a cluster, and carries out its decisions.
+	member := open[clusterMember](ctx, &all, memberConfig{cfg, cluster, in, network, tasks, features, watch})
 	// The API offers all of that to users and to managers.
-	open(ctx, &all, server, apiConfig{Config: cfg, in: in, web: web, network: network, tasks: tasks, member: member, watch: watch})
+	open[apiServer](ctx, &all, apiConfig{cfg, in, network, tasks, features, watch, member})
 	if all.err != nil {
 		return all.err
 	}
@@ -74,4 +73,23 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	return nil
+}
+
+// Features returns all features. A feature may use what earlier ones add to a manager.
+func (m Machine) Features() feature.List {
+	return feature.List{
+		volumes.Feature(m.Volumes),
+		backups.Feature(m.Backups),
+		images.Feature(m.Images),
+		compose.Feature(m.Compose),
+		scaling.Feature(m.Scaling),
+		web.Feature(m.Web),
+		policy.Feature(m.Policy),
+		access.Feature(m.Access),
+		forward.Feature(m.Forward),
+		devices.Feature(m.Devices),
+		alerts.Feature(m.Alerts),
+		dashboard.Feature(),
+		floating.Feature(m.Floating),
+	}
 }

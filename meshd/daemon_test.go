@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/meshd/meshd/meshd/web/storage/message"
+	"github.com/meshd/meshd/meshd/features/web/storage/message"
 	"github.com/meshd/meshd/test/support/need"
 )
 

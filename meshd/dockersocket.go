@@ -84,7 +84,8 @@ func (d *DockerSocket) Serve(ctx context.Context, l *net.UnixListener) error {
 	d.lost.Store(time.Now().UnixNano()) // it may be about to start
 	alone := &connListener{Queue: connqueue.New()}
 	node := noDaemon{fixedNode{errNoDaemon}}
-	srv := api.New(api.Config{Node: node, Custodian: node, Engine: d.Engine, Logger: d.Logger}).HTTPServer(ctx)
+	server := api.New(api.Config{Node: node, Features: Machine{}.Features(), Custodian: node, Engine: d.Engine, Logger: d.Logger})
+	srv := server.HTTPServer(ctx)
 	srv.SetKeepAlivesEnabled(false) // the daemon should get the client's next request
 	go func() { _ = srv.Serve(alone) }()
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()

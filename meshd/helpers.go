@@ -3,10 +3,10 @@ package meshd
 import (
 	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/features/backups/snapshots"
 	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/orchestrator/agent/witness"
 	"github.com/meshd/meshd/orchestrator/fence/guard"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/pause"
 	"github.com/meshd/meshd/overlay/multicast"
 	"github.com/meshd/meshd/overlay/vpn"
 	"github.com/meshd/meshd/overlay/wireguard"
@@ -18,7 +18,7 @@ func Helpers() map[string]func(args []string) error {
 	return map[string]func([]string) error{
 		wireguard.HelperCommand: wireguard.Serve, sockets.KeeperCommand: sockets.Keep, doctor.InsideCommand: doctor.Inside,
 		DockerSocketCommand: ServeDockerSocket, guard.Command: guard.Serve, HoldCommand: Hold,
-		pause.Command: pause.Serve, multicast.Command: multicast.Serve, vpn.Command: vpn.Hold, standby.Command: standby.Serve,
+		snapshots.Command: snapshots.Serve, multicast.Command: multicast.Serve, vpn.Command: vpn.Hold, standby.Command: standby.Serve,
 		witness.Command: witness.Serve,
 	}
 }

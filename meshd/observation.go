@@ -2,31 +2,35 @@ package meshd
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/meshd/dataplane"
-	"github.com/meshd/meshd/meshd/dataplane/meter"
 	"github.com/meshd/meshd/meshd/doctor/linkwatch"
+	"github.com/meshd/meshd/meshd/membership"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/meshd/observe"
-	"github.com/meshd/meshd/meshd/observe/connections/survey"
 	"github.com/meshd/meshd/meshd/observe/responses"
+	"github.com/meshd/meshd/meshd/problems"
 	"github.com/meshd/meshd/meshd/problems/conditions"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/selftest"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/policy/lookups"
 )
 
 type observationConfig struct {
 	Config
-	web     *webProxy
-	network *dataPlane
-	tasks   *taskRuntime
-	member  *clusterMember
+	cluster  *node.Current
+	network  *dataPlane
+	tasks    *taskRuntime
+	features *featureSet
 }
 
 // observation measures and checks the other parts, and tells the managers what is wrong.
@@ -36,17 +40,16 @@ type observation struct {
 	examiner  *selftest.Examiner
 	links     *linkwatch.Watcher
 	responses *responses.Counter
-	meter     *meter.Meter
 }
 
 func (o *observation) open(ctx context.Context, cfg observationConfig) (err error) {
 	network, tasks := cfg.network, cfg.tasks
 	o.cfg = cfg
 	o.links = linkwatch.New(linkwatch.Config{
-		Overlay: network.Overlay, Cluster: o.knownNodes, Ask: clusterLink{cfg.member}.askWitness, Logger: cfg.Logger,
+		Overlay: network.Overlay, Cluster: o.knownNodes, Ask: o.askWitness, Logger: cfg.Logger,
 	})
 	o.examiner = selftest.New(ctx, selftest.Config{
-		Node: cfg.member.Node, Runner: tasks.runner, Links: o.links, Dataplane: network.state, Overlay: network.Overlay,
+		Node: cfg.cluster.Node, Runner: tasks.runner, Links: o.links, Dataplane: network.state, Overlay: network.Overlay,
 		Datapath: network.Path, Balancer: network.Balancer.Why, Gateway: network.gateway.Failure,
 		StateDir: cfg.StateDir, ProofFile: cfg.proofFile(), Engine: cfg.Engine, Ports: cfg.ports(),
 		BesideSwarm: cfg.BesideSwarm, PublishOn: cfg.PublishOn, Version: cfg.Version, Logger: cfg.Logger,
@@ -54,17 +57,19 @@ func (o *observation) open(ctx context.Context, cfg observationConfig) (err erro
 	o.responses = responses.New(responses.Config{
 		Take: network.Balancer.TakeResponses, Networks: func() []protocol.Network { return network.state.View().Networks }, Logger: cfg.Logger,
 	})
-	o.meter = meter.New(meter.Config{
-		Uses: network.Balancer.AllUses, Contacts: network.Balancer.Contacts, Held: network.holder.Held,
-		Dataplane: network.state, Namespace: network.Overlay.Namespace, Proxies: cfg.web.process.Use,
-		CPU: tasks.usage.CPU, Deaf: tasks.runner.Deaf, File: cfg.meterFile(), Logger: cfg.Logger,
+	o.observer, err = observe.New(observe.Config{
+		Sources: observe.Sources{
+			Dataplane: network.state, Kernel: network, Overlay: network.Overlay, Reconciler: network.reconciler, Balancer: network.Balancer,
+			Resolver: network.resolver, Policy: observedPolicy{network.Policy, network.resolver.Lookups}, Record: network.connections,
+			Proxy: network.proxy, Tasks: tasks, Responses: o.responses, Peers: o.links.Peers,
+			Member: func() observe.Member { return observeNode(ctx, cfg.cluster.Node(), cfg.Logger) },
+		},
+		Features: cfg.features.list.Collect, Version: cfg.Version, Logger: cfg.Logger,
 	})
-	o.observer, err = observe.New(observe.Config{Sources: o.sources(), Version: cfg.Version, Logger: cfg.Logger})
 	return err
 }
 
 func (o *observation) start(ctx context.Context, l *loops) {
-	l.Go(func() error { return o.meter.Run(ctx) })
 	if o.cfg.MetricsAddr != "" {
 		l.Go(func() error { return o.observer.Serve(ctx, o.cfg.MetricsAddr) })
 	}
@@ -72,59 +77,84 @@ func (o *observation) start(ctx context.Context, l *loops) {
 
 func (*observation) close() {}
 
-// sources returns what metrics and traces are read from.
-func (o *observation) sources() observe.Sources {
-	web, network, tasks := o.cfg.web, o.cfg.network, o.cfg.tasks
-	return observe.Sources{
-		Overlay: network.Overlay, DataPath: network.Path.String(), Keeper: network.reconciler, Balancer: network.Balancer,
-		Enforcer: network.Policy, Resolver: network.resolver, Lookups: network.resolver.Lookups, Record: network.connections,
-		View: network.state.Snapshot, Overlap: network.state.Overlap, Inside: network.state.Inside, Limits: network.readLimits,
-		Maps: func() ([]observe.MapFill, error) { return dataplane.MapFills(network.Overlay, network.Balancer) },
-		Tables: func() (map[string]conntable.Status, error) {
-			return dataplane.ConnectionTables(network.Balancer, network.Policy)
-		},
-		UserChains: func() (report.UserChains, error) { return network.state.UserChains(network.Path) },
-
-		Proxy: web.process.Metrics, Samples: web.process.Requests, Redirects: web.redirects.Redirects,
-		EngineDirs: tasks.runner.EngineDirs, Usage: tasks.usage.Counters,
-		Member: o.cfg.member.Observe, Sockets: observe.Sockets, Peers: o.links.Peers, Responses: o.responses,
-	}
-}
-
 // monitor is node.Config.Monitor. It runs while the node is in a cluster.
 func (o *observation) monitor(ctx context.Context, n *node.Node) {
-	network, tasks, port := o.cfg.network, o.cfg.tasks, o.cfg.member.users
+	network := o.cfg.network
 	var others sync.WaitGroup
 	defer others.Wait()
 	others.Go(func() { selftest.Prove(ctx, o.examiner, n) })
 	others.Go(func() { o.links.Run(ctx) })
-	if n.Manager != nil {
-		others.Go(func() { survey.Copy(ctx, network.connections, n.Manager) })
-		defer port.Attach(n.Manager, n.Record().NodeID)()
-	}
 	conditions.Run(ctx, conditions.Sources{
-		Dirs: func() []string { return append(tasks.runner.EngineDirs(), o.cfg.StateDir) }, Statfs: unix.Statfs,
-		Ping: tasks.runner.Engine.Ping, Largest: tasks.runner.Largest, Shortages: tasks.usage.Shortages,
-		Dataplane: network.state, View: network.state.View, Traffic: network.Balancer.Traffic,
-		Lookups: network.resolver.Forwarded, Limits: network.readLimits, Vitals: o.cfg.web.process.Vitals, API: port.Look,
-		Certificate: n.Keeper, Manager: n.Manager != nil, Machine: n.Conditions, Peers: n.Liveness.Peers(),
-		Intruders: n.Agent.Intruders, ReplacedDirectories: n.Agent.ReplacedDirectories,
-		Maps: o.observer.Maps, Tables: o.observer.Tables, Links: o.links, Responses: o.responses.Attempts,
-		UnconfirmedPorts: network.state.UnconfirmedPorts, RefusedWrites: tasks.refusedWrites.Recent,
-		Checkup: func() []report.Finding { return selftest.Checkup(o.examiner, n) },
-		Stamp:   func() string { return selftest.Stamp(o.examiner) },
-	}, n.Agent, n.Client, o.cfg.Logger)
+		Dataplane: network.state, Kernel: network, Proxy: network.proxy, Tasks: o.cfg.tasks, Links: o.links, Responses: o.responses,
+		Node: examinedNode{n, o.examiner}, Agent: n.Agent, Certificate: n.Keeper, Peers: n.Liveness.Peers(), Manager: n.Manager != nil,
+		StateDir: o.cfg.StateDir, Statfs: unix.Statfs,
+	}, n.Client, o.cfg.Logger)
 }
 
 func (o *observation) knownNodes() (self string, nodes []protocol.Node) {
-	if n := o.cfg.member.Node(); n != nil {
+	if n := o.cfg.cluster.Node(); n != nil {
 		self = n.Record().NodeID
 	}
 	return self, o.cfg.network.state.View().Nodes
 }
 
+// askWitness asks another node, through a manager, which probes have reached it.
+func (o *observation) askWitness(ctx context.Context, q linkwatch.Question) (overlay.Arrival, error) {
+	n := o.cfg.cluster.Node()
+	if n == nil {
+		return overlay.Arrival{}, membership.ErrNotInSwarm
+	}
+	return linkwatch.AskManager(ctx, n.Client, n.Agent.Manager, q)
+}
+
 // serveRequests tells a manager of the requests that the proxy and the load balancer have seen.
 func (o *observation) serveRequests(r *http.Request) (any, error) {
-	samples, err := o.cfg.web.process.Requests(r.Context())
+	samples, err := o.cfg.network.proxy.Requests(r.Context())
 	return append(samples, o.responses.Samples()...), err
+}
+
+// observedPolicy implements observe.Policy.
+type observedPolicy struct {
+	*dataplane.Policy
+	*lookups.Table
+}
+
+// examinedNode implements conditions.Node.
+type examinedNode struct {
+	*node.Node
+	examiner *selftest.Examiner
+}
+
+// Checkup runs the cheap checks of the doctor.
+func (n examinedNode) Checkup() []report.Finding { return selftest.Checkup(n.examiner, n.Node) }
+
+// Stamp changes when Checkup should run early.
+func (n examinedNode) Stamp() string { return selftest.Stamp(n.examiner) }
+
+// observeTimeout is the timeout for this manager's dispatcher to process the changes in its store.
+const observeTimeout = time.Second
+
+// observeNode returns the state of a node in the swarm, for metrics. n may be nil.
+func observeNode(ctx context.Context, n *node.Node, log *slog.Logger) observe.Member {
+	if n == nil {
+		return observe.Member{}
+	}
+	out := observe.Member{CertificateExpires: n.Keeper.NotAfter(), Tasks: n.Agent.TaskStates()}
+	if n.Manager != nil {
+		stats := n.Manager.Stats()
+		out.Raft = &stats
+		if stats.Leading {
+			cluster := n.Manager.ClusterStats()
+			out.Cluster, out.Store = &cluster, n.Manager.Store()
+			n.Manager.Store().View(func(v *store.View) { out.Problems = problems.Show(v, true, n.Manager.Trouble(), "") })
+		}
+		ctx, cancel := context.WithTimeout(ctx, observeTimeout)
+		defer cancel()
+		var err error
+		out.Watched, out.Lags, err = n.Manager.Lags(ctx)
+		if err != nil {
+			log.Warn("cannot determine which nodes lag", "error", err)
+		}
+	}
+	return out
 }

@@ -16,7 +16,8 @@ type part interface {
 }
 
 // opener is a part that takes what it needs in a config of type C.
-type opener[C any] interface {
+type opener[P, C any] interface {
+	*P
 	part
 	open(ctx context.Context, cfg C) error
 }
@@ -27,12 +28,14 @@ type parts struct {
 	err    error
 }
 
-// open opens one more part, unless an earlier one has failed.
-func open[C any](ctx context.Context, all *parts, p opener[C], cfg C) {
+// open returns one more part. It is not opened if an earlier one has failed.
+func open[P, C any, O opener[P, C]](ctx context.Context, all *parts, cfg C) *P {
+	p := O(new(P))
 	if all.err == nil {
 		all.opened = append(all.opened, p)
 		all.err = p.open(ctx, cfg)
 	}
+	return p
 }
 
 // start starts all parts. Call stop when the goroutines of g have ended, and before close.

@@ -10,25 +10,27 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// notedPart notes what is done to it. Its config is the error of opening it.
+// notedPart notes what is done to it. It is its own config.
 type notedPart struct {
 	id    int
 	notes *[]string
+	err   error // of opening it
 }
 
-func (p notedPart) note(what string) { *p.notes = append(*p.notes, fmt.Sprint(what, " ", p.id)) }
+func (p *notedPart) note(what string) { *p.notes = append(*p.notes, fmt.Sprint(what, " ", p.id)) }
 
-func (p notedPart) open(_ context.Context, err error) error {
+func (p *notedPart) open(_ context.Context, cfg notedPart) error {
+	*p = cfg
 	p.note("open")
-	return err
+	return p.err
 }
 
-func (p notedPart) start(_ context.Context, l *loops) {
+func (p *notedPart) start(_ context.Context, l *loops) {
 	p.note("start")
 	l.onStop(func() { p.note("stop") })
 }
 
-func (p notedPart) close() { p.note("close") }
+func (p *notedPart) close() { p.note("close") }
 
 func TestFailedOpeningClosesWhatWasOpened(t *testing.T) {
 	broken := errors.New("broken")
@@ -40,7 +42,7 @@ func TestFailedOpeningClosesWhatWasOpened(t *testing.T) {
 		var notes []string
 		var all parts
 		for id := range 3 {
-			open(t.Context(), &all, notedPart{id, &notes}, map[int]error{failing: broken}[id])
+			open[notedPart](t.Context(), &all, notedPart{id, &notes, map[int]error{failing: broken}[id]})
 		}
 		all.close()
 		if all.err != broken || !slices.Equal(notes, want) {
@@ -53,7 +55,7 @@ func TestAllPartsStopBeforeOneCloses(t *testing.T) {
 	var notes []string
 	var all parts
 	for id := range 2 {
-		open(t.Context(), &all, notedPart{id, &notes}, error(nil))
+		open[notedPart](t.Context(), &all, notedPart{id, &notes, nil})
 	}
 	stop := all.start(t.Context(), new(errgroup.Group))
 	stop()

@@ -23,7 +23,9 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/api"
-	"github.com/meshd/meshd/meshd/api/devices"
+	"github.com/meshd/meshd/meshd/feature"
+	"github.com/meshd/meshd/meshd/features/alerts"
+	"github.com/meshd/meshd/meshd/features/devices"
 	"github.com/meshd/meshd/meshd/manager"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/admission"
@@ -40,6 +42,7 @@ import (
 // raft on disk, TLS, control loops and the Engine API, and there are agents. The network is simulated by rpctest, and the engine and the
 // data plane by agenttest. Hours of virtual time take seconds. It must be created inside of synctest's bubble.
 type simulation struct {
+	features feature.List
 	testing.TB
 	rng     *rand.Rand // the test's goroutine only
 	network *rpctest.Network
@@ -92,6 +95,7 @@ func newSimulation(t testing.TB, seed uint64, managers, workers int, options ...
 	for _, option := range options {
 		option(s)
 	}
+	s.features = Machine{Alerts: alerts.Machine{Open: s.inbox.open}}.Features()
 	first := s.node(0, seed)
 	found, err := admission.InitCluster(context.Background(), admission.InitConfig{
 		Request: swarm.InitRequest{DefaultAddrPool: []netip.Prefix{netip.MustParsePrefix("10.32.0.0/16")}, SubnetSize: 26},
@@ -149,7 +153,7 @@ func (s *simulation) node(i int, seed uint64) *simNode {
 		engine: newSimEngine(s.TB, seed+uint64(i)),
 	}
 	n.guard = agenttest.NewGuard(n.engine.Engine)
-	n.api = api.New(api.Config{Node: n, Engine: filepath.Join(n.dir, "no-engine.sock"), Logger: s.log})
+	n.api = api.New(api.Config{Node: n, Features: s.features, Engine: filepath.Join(n.dir, "no-engine.sock"), Logger: s.log})
 	return n
 }
 
@@ -197,8 +201,8 @@ func (n *simNode) start() {
 		mgr, err := manager.Open(manager.Config{
 			NodeID: n.id, ListenAddr: n.addr.String(), Addr: n.addr.String(), RaftDir: raftDir, Raft: raft,
 			Keeper: n.keeper, Vault: vault, Client: client, Logger: log,
-			OpenChannel: s.inbox.open,
-			Network:     network, HostResponds: func(context.Context, netip.Addr) bool { return false },
+			Features: s.features,
+			Network:  network, HostResponds: func(context.Context, netip.Addr) bool { return false },
 		})
 		s.must(err)
 		n.manager, n.vault = mgr, vault

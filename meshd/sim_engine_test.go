@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
@@ -46,7 +46,7 @@ func newSimEngine(t testing.TB, seed uint64) *simEngine {
 func (e *simEngine) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	d, err := e.Engine.Describe(ctx)
 	d.Hostname = cmp.Or(e.hostname, d.Hostname)
-	d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.NetworkPolicy), store.Plugin(feature.EBPF))
+	d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(capability.NetworkPolicy), store.Plugin(capability.EBPF))
 	return d, err
 }
 

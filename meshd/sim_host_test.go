@@ -22,16 +22,17 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/features/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/bulk"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 // simHost is an engine whose volumes are real directories. Each of its tasks has one mount.
@@ -102,7 +103,7 @@ func dataDir(root, name string) string { return filepath.Join(root, "volumes", n
 // Describe implements agent.Engine.
 func (h *simHost) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	d, err := h.Engine.Describe(ctx)
-	d.Hostname, d.Engine.Plugins = h.name, []swarm.PluginDescription{store.Plugin(feature.VolumeOps)}
+	d.Hostname, d.Engine.Plugins = h.name, []swarm.PluginDescription{store.Plugin(capability.VolumeOps)}
 	if err == nil && h.full.Load() {
 		d.Engine.Labels[label.DiskFull] = placement.NoSpace
 	}
@@ -121,7 +122,7 @@ func (h *simHost) Prepare(ctx context.Context, t agent.Task) (string, error) {
 	if err != nil {
 		return id, err
 	}
-	return id, h.CreateVolume(ctx, mountOf(t.Task.Spec).Source, disk.Spec{})
+	return id, h.CreateVolume(ctx, mountOf(t.Task.Spec).Source, storage.VolumeSpec{})
 }
 
 func (h *simHost) task(container string) agent.Task {
@@ -206,7 +207,7 @@ func (h *simHost) InspectVolume(_ context.Context, name string) (volume.Volume, 
 func (h *simHost) labelsFile(name string) string { return filepath.Join(h.root(), name+".json") }
 
 // CreateVolume implements disk.Engine.
-func (h *simHost) CreateVolume(_ context.Context, name string, spec disk.Spec) error {
+func (h *simHost) CreateVolume(_ context.Context, name string, spec storage.VolumeSpec) error {
 	h.busy.Lock()
 	defer h.busy.Unlock()
 	if slices.Contains(h.names(), name) {
@@ -221,11 +222,13 @@ func (h *simHost) CreateVolume(_ context.Context, name string, spec disk.Spec) e
 }
 
 // VolumeUsers implements disk.Engine.
-func (h *simHost) VolumeUsers(ctx context.Context, name, _ string) (out []disk.User, err error) {
+func (h *simHost) VolumeUsers(ctx context.Context, name, _ string) (out []storage.VolumeUser, err error) {
 	all, err := h.List(ctx)
 	for _, c := range all {
 		if spec := h.task(c.ID).Task.Spec; spec.ContainerSpec != nil && mountOf(spec).Source == name {
-			out = append(out, disk.User{ID: c.ID, Name: c.ID, TaskID: c.TaskID, Running: c.State == agent.ContainerRunning, Writes: !mountOf(spec).ReadOnly})
+			out = append(out, storage.VolumeUser{
+				ID: c.ID, Name: c.ID, TaskID: c.TaskID, Running: c.State == agent.ContainerRunning, Writes: !mountOf(spec).ReadOnly,
+			})
 		}
 	}
 	return out, err

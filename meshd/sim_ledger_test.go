@@ -14,7 +14,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 	"github.com/meshd/meshd/orchestrator/agent"
 )
 
@@ -260,9 +260,9 @@ func (o *operator) holder(name string) *simNode {
 // superseded reports whether meshd says that a move has replaced a copy. Until the next write, both have the same token. If it says so
 // of the only one, the data counts as deleted.
 func (o *operator) superseded(n *simNode, name string) bool {
-	var all []report.Volume
+	var all []volumesapi.Volume
 	o.expect(http.StatusOK, http.MethodGet, "/mesh/volumes", nil, &all)
-	return slices.ContainsFunc(all, func(v report.Volume) bool { return v.Name == name && v.NodeID == n.id && v.Invalid })
+	return slices.ContainsFunc(all, func(v volumesapi.Volume) bool { return v.Name == name && v.NodeID == n.id && v.Invalid })
 }
 
 // home returns the machine that last had the data of a volume, or its replacement.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 )
@@ -26,8 +27,8 @@ func (c dataCluster) members() {
 func (c dataCluster) expectMembers(change, want string) {
 	c.Helper()
 	c.eventually(change+" leaves "+want, func() bool {
-		var all []report.Members
-		c.expect(http.StatusOK, http.MethodGet, report.MembersPath+"?"+change, nil, &all)
+		var all []volumesapi.Members
+		c.expect(http.StatusOK, http.MethodGet, volumesapi.ListMembers.Path+"?"+change, nil, &all)
 		got := ""
 		for _, m := range all {
 			got += fmt.Sprintf("%d/%d %t", m.Left, m.Of, m.Majority)
@@ -40,7 +41,7 @@ func (c dataCluster) expectResting(n *simNode, want bool) {
 	c.Helper()
 	c.eventually(fmt.Sprint("the volume on ", n.name, " is resting: ", want), func() bool {
 		var left report.Remains
-		c.expect(http.StatusOK, http.MethodGet, report.RemainsPath+n.id, nil, &left)
+		c.expect(http.StatusOK, http.MethodGet, volumesapi.Remains.For(n.id).Path, nil, &left)
 		return len(left.Items) == 1 && left.Items[0].Resting == want && !left.Items[0].Leaving
 	})
 }

@@ -13,8 +13,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/notify"
-	"github.com/meshd/meshd/meshd/notify/send"
+	"github.com/meshd/meshd/meshd/features/alerts"
+	"github.com/meshd/meshd/meshd/features/alerts/send"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -30,7 +30,7 @@ func (all *simInboxes) of(url string) *simInbox {
 	return b.(*simInbox)
 }
 
-func (all *simInboxes) open(url string) (notify.Target, error) { return all.of(url), nil }
+func (all *simInboxes) open(url string) (alerts.Target, error) { return all.of(url), nil }
 
 // simInbox receives the messages of a channel.
 type simInbox struct {
@@ -179,7 +179,7 @@ func TestFailedDeployIsNoTargetUntilItRecovers(t *testing.T) {
 		for _, want := range []store.Result{store.Failed, store.RolledOut} {
 			time.Sleep(time.Minute)
 			var all []report.Deploy
-			n.call(s.ctx(), http.MethodGet, report.StacksPath+stackName+"/history", nil, &all)
+			n.call(s.ctx(), http.MethodGet, report.ListDeploys.For(stackName).Path, nil, &all)
 			if len(all) != 1 || all[0].Result != string(want) || all[0].Unfinished != (want == store.Failed) {
 				t.Fatalf("got %+v, want %s", all, want)
 			}

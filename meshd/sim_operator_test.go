@@ -27,7 +27,7 @@ var (
 )
 
 // operator makes everyday mistakes with a stack (sim_stack_test.go) on three workers with real files (sim_host_test.go). The checks are in
-// sim_ledger_test.go. There are no backups, because restic cannot run in virtual time; test/suites/apps has them.
+// sim_ledger_test.go. There are no backups, because restic cannot run in virtual time; test/suites/databases has them.
 type operator struct {
 	dataCluster
 	socket *simSocket
@@ -300,7 +300,7 @@ func (o *operator) move(name string) {
 // sendTo sends a request to the API of a worker.
 func (o *operator) sendTo(n *simNode, method, path string) bool {
 	o.socket.host.Store(n.host)
-	n.api = api.New(api.Config{Node: n, Engine: o.socket.path, Custodian: simCustodian{n.agent}, Logger: o.log})
+	n.api = api.New(api.Config{Node: n, Features: o.features, Engine: o.socket.path, Custodian: simCustodian{n.agent}, Logger: o.log})
 	defer nudge(n.host.changed)
 	return o.accepted(n.call(o.ctx(), method, path, nil, nil))
 }

@@ -16,15 +16,16 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
+	"github.com/meshd/meshd/meshd/features/floating"
+	"github.com/meshd/meshd/meshd/features/scaling/demand"
+	"github.com/meshd/meshd/meshd/features/web"
+	"github.com/meshd/meshd/meshd/features/web/storage/message"
 	"github.com/meshd/meshd/meshd/problems/conditions"
-	"github.com/meshd/meshd/meshd/web/secrets"
-	"github.com/meshd/meshd/meshd/web/storage/message"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
-	"github.com/meshd/meshd/orchestrator/demand"
 	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -36,8 +37,9 @@ func workerRoutes() []string {
 		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at", "/v1/clone", "/v1/witness", "/v1/locate",
 		protocol.PathSession, protocol.PathStatus, protocol.PathAcks, protocol.PathWitness,
 		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases, protocol.PathVolumes, protocol.PathImages,
-		protocol.PathServers, project.PathDeployed,
-		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path, credentials.Path, protocol.PathAddresses, conditions.Path, demand.WakePath,
+		protocol.PathServers, composeapi.PathDeployed,
+		message.PathWatch, message.PathWrite, message.PathLock, web.SecretsPath,
+		credentials.Path, floating.PathAddresses, conditions.Path, demand.WakePath,
 	}
 }
 

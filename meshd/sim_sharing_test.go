@@ -2,6 +2,7 @@ package meshd
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -57,7 +58,8 @@ func (c dataCluster) gathered(n *simNode, names ...string) {
 func (c dataCluster) expectSaid(service, problem, warning string) {
 	c.Helper()
 	c.until("the cluster says "+problem+" and "+warning, func(v *store.View) error {
-		problems, warnings := volumes.Problems(v), fmt.Sprint(volumes.Warnings(v, v.ServiceByName(service), 1))
+		problems := slices.Collect(maps.Values(volumes.Problems(v)))
+		warnings := fmt.Sprint(volumes.Warnings(v, v.ServiceByName(service), 1))
 		if len(problems) > 1 || !strings.Contains(fmt.Sprintf("%+v", problems), problem) || !strings.Contains(warnings, warning) {
 			return fmt.Errorf("problems %+v, warnings %s", problems, warnings)
 		}
@@ -170,7 +172,7 @@ func TestSplitVolume(t *testing.T) {
 			c.runs("app")
 			c.create("cron", on(other), sharedWriters, withReplicas(replicas))
 			c.gathered(other, "cron")
-			c.expectSaid("cron", "Harmless:true", "separate copies of volume data")
+			c.expectSaid("cron", "Severity:note", "separate copies of volume data")
 			if replicas == 1 {
 				c.expect(http.StatusConflict, http.MethodPost, release, nil, nil)
 			}

@@ -194,7 +194,7 @@ func (o *operator) rollBack(name string) {
 		return
 	}
 	o.tell("stack rollback")
-	o.send(http.MethodPost, report.StacksPath+stackName+"/rollback", report.RollbackRequest{}, nil)
+	o.send(http.MethodPost, report.RollBackStack.For(stackName).Path, report.RollbackRequest{}, nil)
 }
 
 func (o *operator) rename(name string) {

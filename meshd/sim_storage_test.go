@@ -17,9 +17,9 @@ import (
 
 	"github.com/caddyserver/certmagic"
 
-	"github.com/meshd/meshd/meshd/web/storage"
-	"github.com/meshd/meshd/meshd/web/storage/message"
-	"github.com/meshd/meshd/meshd/web/storage/server"
+	"github.com/meshd/meshd/meshd/features/web/storage"
+	"github.com/meshd/meshd/meshd/features/web/storage/message"
+	"github.com/meshd/meshd/meshd/features/web/storage/server"
 )
 
 // storageOf starts the certificate storage of a node's proxy.

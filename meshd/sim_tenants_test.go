@@ -15,6 +15,10 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/features/access/accessapi"
+	"github.com/meshd/meshd/meshd/features/devices/devicesapi"
+	"github.com/meshd/meshd/meshd/features/forward/forwardapi"
+	"github.com/meshd/meshd/meshd/features/policy/policyapi"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -70,7 +74,7 @@ func playTenants(t *testing.T, seed, variant uint64, withShop bool) (ofShop, ofB
 		shop, bank := newTenant(s, "shop", seed, 0), newTenant(s, "bank", seed+1<<32, variant)
 		ops := &tenant{simulation: s, stack: "ops", shape: s.rng} // has the first device, which opens the port
 		ops.deploy(access.Admin, ops.plainService("web"))
-		if !ops.addDevice(access.Admin, report.AddDevice{Name: "ops", Stacks: []string{"ops"}, Endpoint: s.nodes[0].addr.Addr().String()}) {
+		if !ops.addDevice(access.Admin, devicesapi.AddDevice{Name: "ops", Stacks: []string{"ops"}, Endpoint: s.nodes[0].addr.Addr().String()}) {
 			t.Fatal(ops.seen[len(ops.seen)-1])
 		}
 		if withShop { // an admin lets bank wait for this one, so it keeps its state
@@ -193,21 +197,21 @@ func (u *tenant) deploy(role access.Role, s swarm.ServiceSpec) {
 	}
 }
 
-func (u *tenant) addDevice(role access.Role, d report.AddDevice) bool {
+func (u *tenant) addDevice(role access.Role, d devicesapi.AddDevice) bool {
 	d.PublicKey, d.Life = base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "%32s", d.Name)), time.Hour
-	return u.send(role, http.MethodPost, report.DevicesPath, d, nil)
+	return u.send(role, http.MethodPost, devicesapi.Add.Path, d, nil)
 }
 
 // changeDevices tries to renew or remove a device of each stack, and to add one. The deployers of all stacks have the same user name.
 func (u *tenant) changeDevices(stacks ...string) {
 	for _, stack := range stacks {
-		if path := fmt.Sprint(report.DevicesPath, "/", stack, u.content.IntN(3)); u.content.IntN(2) == 0 {
-			u.send(access.Deployer, http.MethodPost, path+"/renew", report.RenewDevice{Life: time.Hour}, nil)
+		if path := fmt.Sprint(devicesapi.List.Path, "/", stack, u.content.IntN(3)); u.content.IntN(2) == 0 {
+			u.send(access.Deployer, http.MethodPost, path+"/renew", devicesapi.RenewDevice{Life: time.Hour}, nil)
 		} else {
 			u.send(access.Deployer, http.MethodDelete, path, nil, nil)
 		}
 		name := fmt.Sprint(u.stack, u.content.IntN(3))
-		u.addDevice(access.Deployer, report.AddDevice{Name: name, Stacks: []string{stack}, Inbound: u.content.IntN(2) == 0})
+		u.addDevice(access.Deployer, devicesapi.AddDevice{Name: name, Stacks: []string{stack}, Inbound: u.content.IntN(2) == 0})
 	}
 }
 
@@ -217,20 +221,20 @@ func (u *tenant) intrude() {
 	switch s := u.plainService("spy"); u.shape.IntN(6) {
 	case 0:
 		var all report.Problems
-		u.get(report.ProblemsPath, &all)
+		u.get(report.ListProblems.Path, &all)
 		for _, p := range all {
-			u.send(access.Operator, http.MethodPost, report.ProblemsPath+"/"+p.ID+"/silence", report.SilenceRequest{For: "365d"}, nil)
+			u.send(access.Operator, http.MethodPost, report.SilenceProblem.For(p.ID).Path, report.SilenceRequest{For: "365d"}, nil)
 		}
 	case 1:
 		path := anyOf(u.shape, "/services/", "/configs/", "/secrets/") + theirs
 		u.send(access.Deployer, anyOf(u.shape, http.MethodGet, http.MethodDelete), path, nil, nil)
 	case 2:
 		u.get("/tasks"+filterQuery("service", theirs), nil)
-		u.get(report.ProblemsPath+"?stack=bank", nil)
-		u.get(report.StacksPath+"bank/history", nil)
+		u.get(report.ListProblems.Path+"?stack=bank", nil)
+		u.get(report.ListDeploys.For("bank").Path, nil)
 	case 3:
-		u.send(access.Operator, http.MethodPost, report.StacksPath+"bank/rollback", struct{}{}, nil)
-		u.send(access.Deployer, http.MethodPost, report.WakePath+theirs, nil, nil)
+		u.send(access.Operator, http.MethodPost, report.RollBackStack.For("bank").Path, struct{}{}, nil)
+		u.send(access.Deployer, http.MethodPost, forwardapi.Wake.For(theirs).Path, nil, nil)
 	case 4:
 		s.Labels[label.HTTPHost], s.Labels[label.HTTPPort] = anyOf(u.shape, "spy.shop.test", "web.bank.test"), "80"
 		s.Labels[anyOf(u.shape, label.HTTPForwardAuth, label.HTTPAuth, label.HTTPCertificate)] = theirs
@@ -244,9 +248,9 @@ func (u *tenant) intrude() {
 // look records all that the stack's users can list, and what its channel has received.
 func (u *tenant) look() {
 	for _, path := range []string{
-		"/services?status=true", "/tasks", "/secrets", "/configs", "/nodes", "/mesh/volumes", report.ProblemsPath, report.GrantsPath,
-		report.PolicyPath, report.PolicyPath + "/suggest?stack=" + u.stack, report.RevocationsPath, report.StacksPath + u.stack + "/history",
-		report.DevicesPath,
+		"/services?status=true", "/tasks", "/secrets", "/configs", "/nodes", "/mesh/volumes", report.ListProblems.Path, accessapi.ListGrants.Path,
+		policyapi.List.Path, policyapi.Suggest.Path + "?stack=" + u.stack, policyapi.Revocations.Path, report.ListDeploys.For(u.stack).Path,
+		devicesapi.List.Path,
 	} {
 		u.get(path, nil)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -161,7 +161,7 @@ func TestTaskStaysWithItsVolume(t *testing.T) {
 		c.waits("renamed", "which was removed")
 		c.expect(http.StatusOK, http.MethodPost, "/mesh/volumes/data/release", nil, nil)
 		now, _ := c.runs("renamed")
-		var list []report.Volume
+		var list []volumesapi.Volume
 		c.expect(http.StatusOK, http.MethodGet, "/mesh/volumes", nil, &list)
 		if len(list) != 1 || list[0].NodeID != now.id || !slices.Equal(list[0].Services, []string{"renamed"}) {
 			c.Errorf("volumes after the release: %+v", list)

@@ -49,15 +49,18 @@ func OpenStandalone(cfg Config, addr netip.AddrPort, k *certs.Keeper) (*Standalo
 	if err != nil {
 		return nil, err
 	}
+	features := Machine{}.Features()
 	s.managerPart, err = manager.Open(manager.Config{
 		NodeID: s.id.NodeID, ListenAddr: addr.String(), Addr: addr.String(),
 		RaftDir: raftDir, Keeper: k, Vault: vault, Client: s.client, Logger: cfg.Logger,
-		HostResponds: liveness.HostProbe(cfg.ports().Gossip),
+		Features: features, HostResponds: liveness.HostProbe(cfg.ports().Gossip),
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.api = api.New(api.Config{Node: standaloneNode{fixedNode{errStandalone}, s}, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger})
+	s.api = api.New(api.Config{
+		Node: standaloneNode{fixedNode{errStandalone}, s}, Features: features, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger,
+	})
 	return s, nil
 }
 

@@ -21,8 +21,8 @@
 // overlay/attach does all of this for Docker Engine. An attachment's ID needs at least 12 characters. The first 12 name
 // the devices, so they must be unique on the node.
 //
-// A container can send only from its own addresses. It reaches its node and the world only through the mesh network; see
-// Network.Mesh.
+// A container can send only from its own addresses. It reaches its node and the world only through the ingress network;
+// see Network.Mesh.
 //
 // # Load balancing and DNS
 //

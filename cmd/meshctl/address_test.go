@@ -7,13 +7,13 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/floating/floatingapi"
 )
 
 func TestAddressOutput(t *testing.T) {
-	a := report.Address{Address: netip.MustParseAddr("192.0.2.10"), Node: "node1", State: "active", Problem: "hook\x1b[2J"}
+	a := floatingapi.Address{Address: netip.MustParseAddr("192.0.2.10"), Node: "node1", State: "active", Problem: "hook\x1b[2J"}
 	socket := clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
-		responses := map[string]any{"GET": []report.Address{a}, "POST": a, "DELETE": report.AddressRemoval{Unconfirmed: []string{"node1"}}}
+		responses := map[string]any{"GET": []floatingapi.Address{a}, "POST": a, "DELETE": floatingapi.Removal{Unconfirmed: []string{"node1"}}}
 		clitest.Answer(responses[r.Method])(w, r)
 	})
 	for command, want := range map[string]string{

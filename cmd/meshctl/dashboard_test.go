@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/cmd/meshctl/dashboard"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 )
 
@@ -34,7 +35,7 @@ func startDashboard(t *testing.T, args ...string) string {
 		t.Fatal(err)
 	}
 	out, in := io.Pipe()
-	cmd := dashboardCommand(&dockercmd.CLI{Cli: clitest.NewCLI(t, command.WithOutputStream(in), command.WithErrorStream(io.Discard)), API: c})
+	cmd := dashboard.Command(&dockercmd.CLI{Cli: clitest.NewCLI(t, command.WithOutputStream(in), command.WithErrorStream(io.Discard)), API: c})
 	cmd.SetArgs(args)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/diagnose"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
 func doctorCommand(dockerCLI command.Cli) *cobra.Command {
@@ -98,7 +99,7 @@ func netCheck(dockerCLI command.Cli) *cobra.Command {
 			return diagnose.Check(cmd.Context(), dockerCLI, hosts, format)
 		},
 	}
-	cmd.Flags().StringVar(&format, "format", "table", formatUsage)
+	cmd.Flags().StringVar(&format, "format", "table", terminal.FormatUsage)
 	return cmd
 }
 
@@ -142,7 +143,7 @@ func netFlows(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().BoolVar(&denied, "denied", false, "Show connections that network policy does not allow")
 	cmd.Flags().BoolVarP(&o.All, "all", "a", false, "Also show connections that are closing or have been idle for long")
 	cmd.Flags().BoolVarP(&o.Follow, "follow", "f", false, "Continue to print new connections")
-	cmd.Flags().StringVar(&o.Format, "format", "table", formatUsage)
+	cmd.Flags().StringVar(&o.Format, "format", "table", terminal.FormatUsage)
 	return cmd
 }
 
@@ -158,7 +159,7 @@ func netPeers(dockerCLI command.Cli) *cobra.Command {
 			return diagnose.Peers(cmd.Context(), dockerCLI, strings.Join(args, ""), format)
 		},
 	}
-	cmd.Flags().StringVar(&format, "format", "table", formatUsage)
+	cmd.Flags().StringVar(&format, "format", "table", terminal.FormatUsage)
 	return cmd
 }
 

@@ -1,5 +1,9 @@
-// Command meshctl manages a cluster. It contains Docker's own swarm commands, connected to meshd,
-// and the lab. This package turns flags into calls of the packages below it.
+// Command meshctl is the command-line client of meshd. It contains Docker's own swarm commands, the commands for meshd's features, and a
+// lab that runs a cluster on one machine.
+//
+// This package assembles the command tree. A feature's package, such as floating or volumes, has its own commands, and exports Command to
+// add a new group or Extend to add to one of Docker's. The other commands are declared here, and turn their flags into calls of the
+// packages below.
 package main
 
 import (

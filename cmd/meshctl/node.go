@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 
 	"github.com/docker/cli/cli"
@@ -12,6 +11,8 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/nodes"
+	"github.com/meshd/meshd/cmd/meshctl/volumes"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // extendNode adds commands to Docker's `node`.
@@ -21,7 +22,7 @@ func extendNode(dockerCLI command.Cli, all []*cobra.Command) {
 	upgrade.ValidArgsFunction = dockercmd.SiblingCompletion(node, "inspect")
 	dockercmd.ShowVersions(dockerCLI, dockercmd.Find(node.Commands(), "ls"))
 	node.AddCommand(nodeAdd(dockerCLI), nodeAllow(dockerCLI), upgrade)
-	extendRetiring(dockerCLI, node, dockercmd.Find(all, "swarm"))
+	volumes.ExtendNodes(dockerCLI, node, dockercmd.Find(all, "swarm"))
 }
 
 const sshHelp = "Run this command on a manager, or on any computer whose context points to one. Under sudo, it uses the ssh keys, agent\n" +
@@ -104,7 +105,7 @@ func shutdownCommand(dockerCLI command.Cli) *cobra.Command {
 			"The node gets no tasks until its meshd is started again. meshd-shutdown.service runs this command when the machine\n" +
 			"reboots or powers off.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := meshapi.New(dockerCLI.Client()).Do(cmd.Context(), http.MethodPost, "/mesh/shutdown", nil)
+			_, err := report.ShutDown.Do(cmd.Context(), meshapi.New(dockerCLI.Client()))
 			return err
 		},
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/cmd/meshctl/dashboard"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/manual"
 	"github.com/meshd/meshd/test/support/generated"
@@ -89,7 +90,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 	for _, cmd := range root.Commands() {
 		r.command(cmd, "##")
 	}
-	text := strings.ReplaceAll(r.String(), "`"+dashboardDir()+"`", "`/etc/meshd/dashboard` for root, otherwise `~/.config/meshd/dashboard`")
+	text := strings.ReplaceAll(r.String(), "`"+dashboard.Dir()+"`", "`/etc/meshd/dashboard` for root, otherwise `~/.config/meshd/dashboard`")
 	generated.Section(t, "../../docs/commands.md", "cmd/meshctl", text)
 }
 

@@ -12,14 +12,25 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/meshd/meshd/cmd/meshctl/access"
+	"github.com/meshd/meshd/cmd/meshctl/alerts"
+	"github.com/meshd/meshd/cmd/meshctl/backups"
 	"github.com/meshd/meshd/cmd/meshctl/compose"
-	"github.com/meshd/meshd/cmd/meshctl/composecmd"
+	"github.com/meshd/meshd/cmd/meshctl/compose/composecmd"
 	"github.com/meshd/meshd/cmd/meshctl/connect"
+	"github.com/meshd/meshd/cmd/meshctl/dashboard"
+	"github.com/meshd/meshd/cmd/meshctl/devices"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
+	"github.com/meshd/meshd/cmd/meshctl/floating"
+	"github.com/meshd/meshd/cmd/meshctl/forward"
+	"github.com/meshd/meshd/cmd/meshctl/images"
 	"github.com/meshd/meshd/cmd/meshctl/input"
 	"github.com/meshd/meshd/cmd/meshctl/manual"
+	"github.com/meshd/meshd/cmd/meshctl/policy"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/cmd/meshctl/volumes"
+	"github.com/meshd/meshd/cmd/meshctl/web"
 	"github.com/meshd/meshd/cmd/version"
 )
 
@@ -115,28 +126,28 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	deploying := &dockercmd.CLI{Cli: dockerCLI}
 	dockers := dockercmd.All(deploying)
 	extendContext(dockerCLI, dockers)
-	extendImage(dockerCLI, dockers)
+	images.Extend(dockerCLI, dockers)
 	extendNode(dockerCLI, dockers)
 	extendService(dockerCLI, dockers)
 	extendSwarm(dockerCLI, dockers)
-	extendVolume(dockerCLI, dockers)
+	volumes.Extend(dockerCLI, dockers)
+	backups.Extend(dockerCLI, dockers)
 	root.AddCommand(problemCommand(dockerCLI))
-	root.AddCommand(forwardCommand(dockerCLI, dockers))
+	root.AddCommand(forward.Command(dockerCLI, dockers))
 	dockercmd.AddDataUpdates(deploying, dockers)
 	dockercmd.WarnAboutManagers(dockerCLI, dockers)
 	root.AddCommand(slices.DeleteFunc(dockers, func(c *cobra.Command) bool { return c.Name() == "stack" })...)
-	root.AddCommand(dashboardCommand(dockerCLI), doctorCommand(dockerCLI), httpCommand(dockerCLI), compose.Command(dockerCLI))
-	root.AddCommand(manualCommand(), netCommand(dockerCLI), policyCommand(dockerCLI), shutdownCommand(dockerCLI), taskCommand(dockerCLI))
-	root.AddCommand(addressCommand(dockerCLI), composecmd.New(dockerCLI))
+	root.AddCommand(dashboard.Command(dockerCLI), doctorCommand(dockerCLI), web.Command(dockerCLI), compose.Command(dockerCLI))
+	root.AddCommand(manualCommand(), netCommand(dockerCLI), policy.Command(dockerCLI), shutdownCommand(dockerCLI), taskCommand(dockerCLI))
+	root.AddCommand(floating.Command(dockerCLI), composecmd.New(dockerCLI))
 	root.AddCommand(linuxCommands(dockerCLI)...)
-	root.AddCommand(accessCommand(dockerCLI), deviceCommand(dockerCLI), notifyCommand(dockerCLI))
+	root.AddCommand(access.Command(dockerCLI), devices.Command(dockerCLI), alerts.Command(dockerCLI))
 	dockercmd.AwaitResults(deploying, root.Commands())
-	addAPIFlags(dockerCLI, dockercmd.Find(dockercmd.Find(root.Commands(), "swarm").Commands(), "update")) // without that wait: the port may be gone
+	// These flags come after AwaitResults, so that they do not wait: the port may be gone then.
+	access.AddAPIFlags(dockerCLI, dockercmd.Find(dockercmd.Find(root.Commands(), "swarm").Commands(), "update"))
 	extendStack(dockerCLI, root.Commands())
 	dockercmd.ShowAddresses(dockerCLI, root.Commands())
 	groupCommands(root)
 	manual.AddExamples(root)
 	return root, opts
 }
-
-const formatUsage = terminal.FormatUsage

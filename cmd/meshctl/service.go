@@ -9,12 +9,12 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/spf13/cobra"
 
-	"github.com/meshd/meshd/cmd/meshctl/composecmd"
+	"github.com/meshd/meshd/cmd/meshctl/compose/composecmd"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
-	"github.com/meshd/meshd/cmd/meshctl/forwarder"
 	"github.com/meshd/meshd/cmd/meshctl/logview"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/stats"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/cmd/meshctl/volumes"
 )
 
@@ -71,7 +71,7 @@ func serviceStats(dockerCLI command.Cli, service *cobra.Command) *cobra.Command 
 	}
 	cmd.Flags().BoolVar(&o.History, "history", false, "Add the average and the peaks of the last hour; needs a SERVICE")
 	cmd.Flags().BoolVar(&o.Requests, "requests", false, "Show only the requests; --format then applies to them")
-	cmd.Flags().StringVar(&o.Format, "format", "table", formatUsage)
+	cmd.Flags().StringVar(&o.Format, "format", "table", terminal.FormatUsage)
 	return cmd
 }
 
@@ -119,7 +119,7 @@ func serviceRestart(service *cobra.Command) *cobra.Command {
 		update.SetContext(cmd.Context())
 		flags := map[string]any{"force": true, "detach": *detach, "quiet": *quiet, "timeout": *timeout}
 		for _, name := range names {
-			for flag, value := range flags { // each time, because awaitResult changes them
+			for flag, value := range flags { // each time, because dockercmd.AwaitResult changes them
 				if err := update.Flags().Set(flag, fmt.Sprint(value)); err != nil {
 					return err
 				}
@@ -131,21 +131,4 @@ func serviceRestart(service *cobra.Command) *cobra.Command {
 		return nil
 	}
 	return cmd
-}
-
-// forwardCommand returns the command that forwards local ports to services. dockers are Docker's commands.
-func forwardCommand(dockerCLI command.Cli, dockers []*cobra.Command) *cobra.Command {
-	services := dockercmd.SiblingCompletion(dockercmd.Find(dockers, "service"), "ps")
-	return &cobra.Command{
-		Use: "forward [LOCALPORT:]SERVICE[.SLOT]:PORT...", Short: "Reach a port of a service from this computer", Args: cli.RequiresMinArgs(1),
-		Long: "Reach a TCP port of a service from this computer, without publishing it. The command listens on the loopback address until you\n" +
-			"stop it, and passes each connection through a manager to a healthy task. LOCALPORT is PORT by default, and 0 chooses a free one.",
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-			names, directive := services(cmd, args, typed)
-			return names, directive | cobra.ShellCompDirectiveNoSpace
-		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return forwarder.Run(cmd.Context(), dockerCLI.Client(), args, dockerCLI.Out(), dockerCLI.Err())
-		},
-	}
 }

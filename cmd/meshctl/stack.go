@@ -13,10 +13,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/meshd/meshd/cmd/meshctl/composecmd"
+	"github.com/meshd/meshd/cmd/meshctl/compose/composecmd"
+	"github.com/meshd/meshd/cmd/meshctl/compose/projects"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
-	"github.com/meshd/meshd/cmd/meshctl/projects"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -66,7 +67,7 @@ func stackLogsCommand(dockerCLI command.Cli) *cobra.Command {
 
 func stackHistoryCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "history [OPTIONS] STACK", Short: "List the last deploys of a stack", Args: cli.ExactArgs(1)}
-	format := cmd.Flags().String("format", "", formatUsage)
+	format := cmd.Flags().String("format", "", terminal.FormatUsage)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return stacks.History(cmd.Context(), dockerCLI, args[0], cmp.Or(*format, formatter.TableFormatKey))
 	}

@@ -11,8 +11,9 @@ import (
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -146,14 +147,14 @@ func TestVolumeStaysWithTheFirstStack(t *testing.T) {
 		next.BackupTarget = &store.BackupTarget{Folder: t.TempDir()}
 		tx.Update(&next)
 		n := *tx.Node("node1id")
-		n.Description.Engine.Plugins = append(n.Description.Engine.Plugins, store.Plugin(feature.VolumeOps))
+		n.Description.Engine.Plugins = append(n.Description.Engine.Plugins, store.Plugin(capability.VolumeOps))
 		tx.Update(&n)
 		return nil
 	})
 	as.Do("POST", "/mesh/volumes/shop_b_c/import?dry-run=1", nil).Want(http.StatusOK, "node1")
-	op := apitest.Decode[report.VolumeOp](as.Do("POST", "/mesh/volumes/shop_b_c/backup", nil).Want(http.StatusCreated, ""))
-	s.become(access.Deployer, "shop_b").Do("POST", report.VolumeOpsPath+"/"+op.ID+"/cancel", nil).Want(http.StatusNotFound, "")
-	as.Do("POST", report.VolumeOpsPath+"/"+op.ID+"/cancel", nil).Want(http.StatusOK, "")
+	op := apitest.Decode[volumesapi.VolumeOp](as.Do("POST", "/mesh/volumes/shop_b_c/backup", nil).Want(http.StatusCreated, ""))
+	s.become(access.Deployer, "shop_b").Do("POST", volumesapi.CancelOperation.For(op.ID).Path, nil).Want(http.StatusNotFound, "")
+	as.Do("POST", volumesapi.CancelOperation.For(op.ID).Path, nil).Want(http.StatusOK, "")
 	for _, role := range []access.Role{access.Deployer, access.Admin} {
 		s.become(role)
 		for _, taken := range []string{"shop_b_c", "shop_b_c.old-1", "shop_b_slot7"} {
@@ -187,8 +188,8 @@ func TestRolesWithLimitsCommandsAndProblems(t *testing.T) {
 	as.Do("POST", "/mesh/services/shop_web/run", "{}").Want(http.StatusForbidden, "")
 	as.Do("POST", "/services/shop_cache/update?version=1&rollback=previous", "{}", "X-Registry-Auth", "eyJ1c2VybmFtZSI6ImEiLCJwYXNzd29yZCI6ImIifQ==").Want(http.StatusForbidden, "login")
 	for _, action := range []string{"silence", "unsilence"} {
-		as.Do("POST", report.ProblemsPath+"/own/"+action, `{"For":"1h"}`).Want(http.StatusOK, "")
-		as.Do("POST", report.ProblemsPath+"/other/"+action, `{"For":"1h"}`).Want(http.StatusNotFound, "")
+		as.Do("POST", report.ListProblems.Path+"/own/"+action, `{"For":"1h"}`).Want(http.StatusOK, "")
+		as.Do("POST", report.ListProblems.Path+"/other/"+action, `{"For":"1h"}`).Want(http.StatusNotFound, "")
 	}
 }
 
@@ -214,7 +215,7 @@ func TestDeployerReachesOnlyTheVolumesOfItsStack(t *testing.T) {
 	s := shopWithRegistry(t)
 	s.Change(func(tx *store.Tx) error {
 		n := *tx.Node("node1id")
-		n.Description.Engine.Plugins = append(n.Description.Engine.Plugins, store.Plugin(feature.VolumeOps))
+		n.Description.Engine.Plugins = append(n.Description.Engine.Plugins, store.Plugin(capability.VolumeOps))
 		tx.Update(&n)
 		return nil
 	})

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"net/http"
 	"net/url"
 	"os"
 	"strings"
@@ -24,7 +23,8 @@ import (
 func extendSwarm(dockerCLI command.Cli, commands []*cobra.Command) {
 	swarm := dockercmd.Find(commands, "swarm")
 	swarm.RemoveCommand(dockercmd.Find(swarm.Commands(), "init"), dockercmd.Find(swarm.Commands(), "join-token"), dockercmd.Find(swarm.Commands(), "update"))
-	swarm.AddCommand(initCommand(dockerCLI), joinTokenCommand(dockerCLI), updateCommand(dockerCLI), levelCommand(dockerCLI), rotateKeysCommand(dockerCLI), backupCommand(dockerCLI), backupsCommand(dockerCLI), restoreCommand(dockerCLI))
+	swarm.AddCommand(initCommand(dockerCLI), joinTokenCommand(dockerCLI), updateCommand(dockerCLI),
+		levelCommand(dockerCLI), rotateKeysCommand(dockerCLI))
 	swarm.AddCommand(reconnectCommand(dockerCLI))
 	dockercmd.Find(commands, "network").AddCommand(encryptCommand(dockerCLI))
 }
@@ -129,7 +129,7 @@ func reconnectCommand(dockerCLI command.Cli) *cobra.Command {
 			"until it has run on most managers. The node then keeps trying for an hour.",
 		RunE: func(cmd *cobra.Command, addrs []string) error {
 			r.Nodes = addrs
-			if err := meshapi.New(dockerCLI.Client()).Post(cmd.Context(), report.ReconnectPath, r, nil); err != nil {
+			if _, err := report.Reconnect.Call(cmd.Context(), meshapi.New(dockerCLI.Client()), r); err != nil {
 				return err
 			}
 			if len(addrs) > 0 {
@@ -156,7 +156,7 @@ func rotateKeysCommand(dockerCLI command.Cli) *cobra.Command {
 			if every != 0 {
 				query.Set("every", every.String())
 			}
-			_, err := meshapi.New(dockerCLI.Client()).Do(cmd.Context(), http.MethodPost, "/mesh/keys/rotate", query)
+			_, err := report.RotateKeys.Query(query).Do(cmd.Context(), meshapi.New(dockerCLI.Client()))
 			return err
 		},
 	}
@@ -199,7 +199,7 @@ func encryptCommand(dockerCLI command.Cli) *cobra.Command {
 			"This cannot be undone.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			request := report.EncryptRequest{Network: args[0]}
-			if err := meshapi.New(dockerCLI.Client()).Post(cmd.Context(), report.EncryptPath, request, nil); err != nil {
+			if _, err := report.EncryptNetwork.Call(cmd.Context(), meshapi.New(dockerCLI.Client()), request); err != nil {
 				return err
 			}
 			_, err := fmt.Fprintln(dockerCLI.Out(), args[0])

@@ -20,7 +20,7 @@ import (
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 )
 
 // maliciousText is a possible name of a node or object. Unescaped, it would print another line,
@@ -114,7 +114,7 @@ func (d *maliciousDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		reply([]container.Summary{{ID: "c1", Names: []string{"/a"}, Image: maliciousText, Command: maliciousText}})
 	case path == "/system/df":
 		reply(map[string]any{"ContainerUsage": map[string]any{"Items": []container.Summary{{ID: "c1", Names: []string{"/a"}, Image: maliciousText, Command: maliciousText}}}})
-	case path == report.ProblemsPath:
+	case path == report.ListProblems.Path:
 		reply(report.Problems{{ID: "abcd", Summary: maliciousText, Output: maliciousText, Advice: maliciousText}})
 	case path == "/mesh/doctor":
 		reply(doctor.Reports{Reports: []doctor.Report{{Hostname: maliciousText, Findings: []doctor.Finding{{Check: maliciousText, Level: maliciousText, Says: maliciousText, Advice: maliciousText}}}}})
@@ -123,9 +123,9 @@ func (d *maliciousDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			{Hostname: maliciousText, DataPath: maliciousText, Differences: []observe.Difference{{Part: maliciousText, What: maliciousText, Want: maliciousText}}}, {Hostname: maliciousText, Error: maliciousText},
 		}})
 	case path == "/mesh/http":
-		reply(web.Status{
-			Root: "-----BEGIN \x1b[31mCERTIFICATE-----\n", Problems: []web.Problem{{Name: maliciousText, Text: maliciousText}},
-			Routes: []web.Route{{Host: maliciousText, ServiceName: maliciousText, Problem: maliciousText}},
+		reply(routing.Status{
+			Root: "-----BEGIN \x1b[31mCERTIFICATE-----\n", Problems: []routing.Problem{{Name: maliciousText, Text: maliciousText}},
+			Routes: []routing.Route{{Host: maliciousText, ServiceName: maliciousText, Problem: maliciousText}},
 		})
 	case path == "/mesh/tasks/t1/explain":
 		reply(map[string]any{"Name": maliciousText, "Status": task.Status, "Nodes": []any{map[string]any{"Hostname": maliciousText, "Reasons": []string{maliciousText}}}})

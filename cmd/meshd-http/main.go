@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/cmd/version"
-	"github.com/meshd/meshd/meshd/web/proxy"
-	"github.com/meshd/meshd/meshd/web/storage"
+	"github.com/meshd/meshd/meshd/features/web/proxy"
+	"github.com/meshd/meshd/meshd/features/web/storage"
 )
 
 // ballast is the size of an allocation that is never touched, and so uses no physical memory. The garbage collector runs when the

@@ -1,4 +1,4 @@
-// Command meshd is the daemon: one per machine, beside its Docker Engine.
+// Command meshd is the daemon. One instance runs on each machine of a cluster, beside the Docker Engine.
 package main
 
 import (

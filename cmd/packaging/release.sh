@@ -38,7 +38,7 @@ notices() {
 	local module dir file files
 	echo "meshd contains the following software."
 	quote Go "$(go env GOROOT)/LICENSE"
-	quote "the dashboard's scripts" meshd/dashboard/ui/dist/licences.txt
+	quote "the dashboard's scripts" meshd/features/dashboard/ui/dist/licences.txt
 	go version -m "$work"/programs/*/* | awk -v own="$(go list -m)" '$1 ~ /^(dep|mod)$/ && $2 != own { print $2 "@" $3 }' | sort -u |
 		while read -r module; do
 			dir=$(cd / && go mod download -json "$module" | jq -er .Dir)

@@ -1,4 +1,4 @@
-// Package version tells what the Go tool stamped into the running program.
+// Package version returns the version, commit and time that the Go toolchain has recorded in the running program.
 package version
 
 import (

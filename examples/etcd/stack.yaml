@@ -7,6 +7,7 @@ services:
     image: ${ETCD_IMAGE:-etcd}
     command: [sh, /member.sh, start]
     init: true # process 1 would ignore a stop signal that arrives while it starts
+    stop_grace_period: 30s # its writes are on the disk, and version 3.4 may wait for ever for a member that has vanished
     hostname: "etcd-{{.Task.Slot}}"
     environment:
       ETCD_NAME: "etcd-{{.Task.Slot}}"

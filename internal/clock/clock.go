@@ -1,4 +1,7 @@
-// Package clock notices steps of the wall clock, by comparing it with the monotonic one. DESIGN.md lists what depends on the wall clock.
+// Package clock detects steps of the wall clock by comparing it with the monotonic clock.
+//
+// Code that deletes expired data asks [Watch.Passed] first, so that a wrong clock does not destroy data. DESIGN.md lists everything that
+// depends on the wall clock.
 package clock
 
 import (

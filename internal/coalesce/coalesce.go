@@ -1,4 +1,5 @@
-// Package coalesce joins many small writes to a stream into few, without holding any back for long.
+// Package coalesce buffers small writes to a stream and sends them together. A [Writer] flushes when its buffer is full, or a few
+// milliseconds after the first buffered write.
 package coalesce
 
 import (

@@ -1,7 +1,10 @@
-// Package conntable is the user-space part of the tables of connections that the load balancer and network policy keep in eBPF maps.
+// Package conntable manages the connection tracking tables that the load balancer and network policy keep in eBPF maps.
 //
-// The programs share overlay/datapath/bpf/stage/table.h and tcp.h, whose structures and constants this package repeats.
-// DESIGN.md has the reasons.
+// The eBPF programs add and update the entries, and this package is their counterpart in user space. [Limit] sets the size of a table, and
+// [Table] reads its counters. A periodic sweep removes dead entries, and [Schedule] decides when it runs. During a sweep, [Proof] finds the
+// connections whose container or socket no longer exists.
+//
+// The types and constants of this package must match those in overlay/datapath/bpf/stage/table.h and tcp.h. DESIGN.md explains the design.
 package conntable
 
 import (

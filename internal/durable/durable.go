@@ -1,5 +1,10 @@
-// Package durable replaces files atomically, so that readers see either the old or the new content. After a loss of power, WriteFile
-// leaves the new content, Replace one of the two, and ReplaceUnsynced possibly neither.
+// Package durable replaces files atomically, so that readers see either the old or the new content.
+//
+// The functions differ in what survives a power failure:
+//
+//   - After [WriteFile], the file has the new content.
+//   - After [Replace], it has either the old or the new content.
+//   - After [ReplaceUnsynced], it may have neither.
 package durable
 
 import (

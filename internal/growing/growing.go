@@ -1,10 +1,11 @@
-// Package growing has eBPF hash maps that grow while programs use them, without moving an entry.
+// Package growing implements eBPF hash maps that can grow while programs use them. No entry moves when a map grows.
 //
-// The kernel allocates the buckets of a hash map when it creates the map: 16 bytes for each entry that it could hold. So a growing map
-// starts with a small first part. [Map.Grow] creates a large extension, and puts it into a map of maps with one slot, where the programs
-// find it. New entries go to the extension only while the first part is full, so it empties again, and [Map.Shrink] can remove it.
+// The kernel allocates all buckets of a hash map when it creates the map, and they take 16 bytes for each possible entry. A growing map
+// therefore starts with a small first part. [Map.Grow] creates a large extension and puts it into a map of maps with one slot, where the
+// programs find it. New entries go to the extension only while the first part is full. The extension thus empties when the load drops, and
+// [Map.Shrink] can remove it.
 //
-// The programs follow the same rules, in ipvs/ebpf/bpf/growing.h.
+// The eBPF side, in ipvs/ebpf/bpf/growing.h, follows the same rules.
 package growing
 
 import (

@@ -1,4 +1,4 @@
-// Package internet tells the addresses and names of the internet from private ones.
+// Package internet distinguishes public IP addresses and DNS names from private ones.
 package internet
 
 import (

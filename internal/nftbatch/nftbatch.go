@@ -1,9 +1,10 @@
-// Package nftbatch sends transactions to nftables, with attributes that the library lacks or encodes wrongly.
+// Package nftbatch sends nftables transactions with attributes that the library github.com/google/nftables lacks or encodes wrongly.
 //
-// The library (v0.3.0) writes the direction of a ct expression with four bytes instead of one. The kernel then logs a warning for each,
-// and reads only the first byte. No release has the fix yet (https://github.com/google/nftables/pull/317).
+// The library (v0.3.0) writes the direction of a ct expression with four bytes instead of one. The kernel then logs a warning for each
+// expression, and reads only the first byte. No release has the fix yet (https://github.com/google/nftables/pull/317). Call [Flush] instead
+// of the library's method to avoid this.
 //
-// CtAddress and MapTypes are for rules that nft(8) must be able to load again after it has listed them.
+// Use [CtAddress] and [MapTypes] in rules that nft(8) must be able to load again after it has listed them.
 package nftbatch
 
 import (

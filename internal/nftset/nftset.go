@@ -1,4 +1,7 @@
-// Package nftset writes any number of elements to a set of nftables. The library puts them into one netlink attribute, whose length has 16 bits.
+// Package nftset adds and deletes any number of elements of an nftables set.
+//
+// The library github.com/google/nftables puts all elements into one netlink attribute, which is limited to 64 KiB. This package splits them
+// into several messages of the same transaction.
 package nftset
 
 import (

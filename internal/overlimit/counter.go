@@ -1,7 +1,7 @@
-// Package overlimit counts what a node refuses, drops or evicts because of a limit of meshd.
+// Package overlimit counts what a node refuses, drops or evicts because it has reached one of meshd's limits.
 //
-// A part that enforces limits has a Counter, and adds an Event whenever one takes effect. The metrics and the problem limit_reached both
-// come from Counter.Read. A new limit needs a name and a Description in this package, and a row in docs/limits.md.
+// A component that enforces limits has a [Counter], and adds an [Event] whenever a limit takes effect. The metrics and the problem
+// limit_reached both come from [Counter.Read]. A new limit needs a name and a [Description] in this package, and a row in docs/limits.md.
 package overlimit
 
 import (

@@ -1,5 +1,7 @@
-// Package proc starts processes that outlive the daemon, identifies the process at the other end of a unix socket, and reads the
-// kernel's files about processes.
+// Package proc starts and inspects Linux processes.
+//
+// [Detached], [Self] and [Standby] prepare processes that outlive the daemon. [Peer] and [Listener] identify the process at the other end
+// of a unix socket. [Read], [StateOf] and [MemoryLimit] read files in /proc and in the cgroup file system.
 package proc
 
 import (

@@ -1,4 +1,4 @@
-// Package text turns the bytes of a file into text.
+// Package text decodes text files that begin with a byte order mark, in UTF-8 or UTF-16.
 package text
 
 import (

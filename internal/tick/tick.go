@@ -1,6 +1,10 @@
-// Package tick aligns the daemon's periodic work to reduce wakeups. An idle node spends more CPU time on waking up than on the work
-// itself. All components therefore run at multiples of their interval, so that one wakeup serves them all.
-// The package also has the pauses between retries: Sleep and Backoff. Wake tells a waiting loop that there is work.
+// Package tick provides timers for periodic work, and backoff for retries.
+//
+// An idle node spends more CPU time on waking up than on the work itself. [Every] and [Wait] therefore fire at multiples of their interval,
+// so that one wakeup serves all components of the daemon.
+//
+// [Backoff] computes the delay before a retry, and [Sleep] waits for it. [Wake] signals a waiting loop that it has work. [Demand] runs a
+// goroutine only while there is work.
 package tick
 
 import (

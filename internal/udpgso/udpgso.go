@@ -1,4 +1,4 @@
-// Package udpgso says whether a program may hand the kernel many datagrams as one (UDP_SEGMENT, udp(7)).
+// Package udpgso detects kernels on which UDP generic segmentation offload (UDP_SEGMENT in udp(7)) may corrupt datagrams.
 package udpgso
 
 import (

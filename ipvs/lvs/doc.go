@@ -31,6 +31,6 @@
 //   - Without a backend, sending a datagram fails with "not permitted" (EPERM).
 //   - Maglev's choice differs between containers.
 //   - UDP flows keep their backend until it is removed or unreachable, or for five minutes without a packet.
-//   - With affinity, UDP uses the service for TCP. Its flows then keep an unreachable backend until that is removed.
+//   - With affinity, UDP shares the IPVS service of TCP. Its flows then keep an unreachable backend until that is removed.
 //   - The kernel forgets TCP connections after 20 days without a packet.
 package lvs

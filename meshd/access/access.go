@@ -1,10 +1,11 @@
-// Package access says who sends a request to the API, and which routes that user may call.
+// Package access defines the users, roles and rights of the API's role-based access control.
 //
-// A request of a restricted user passes three checks, each of which denies by default. No handler has to remember them.
+// Each request has a [User] in its context; see [UserOf]. Every user who is not an admin is a restricted user. A request of a restricted
+// user must pass three checks. Each check denies by default and runs outside the handlers, so a handler cannot forget it.
 //
-//	route   each one declares a Right; paths without a route are for admins
-//	reads   the handler's store has only the objects of the user's stacks (scope, owner)
-//	writes  each transaction is checked, and a final spec against an allow list (scope, allow)
+//   - Each route declares the [Right] that it needs. Only admins may call paths without a route.
+//   - The handler's store shows only the objects of the user's stacks (packages scope and owner).
+//   - The store checks each transaction (package scope), and checks the resulting spec against an allowlist (package allow).
 package access
 
 import (

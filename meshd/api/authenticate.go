@@ -7,7 +7,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/api/users"
+	"github.com/meshd/meshd/meshd/api/guard"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -18,7 +18,7 @@ var endsManager = map[string]bool{"/swarm/leave": true, "/swarm/init": true, "/m
 
 // authenticate serves a request as the user whose credential it has, or else as the user of its listener.
 func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) {
-	proof, found := users.TakeProof(r)
+	proof, found := guard.TakeProof(r)
 	if refused, ok := r.Context().Value(readerKey{}).(func(string)); ok {
 		s.serveReader(w, r, refused)
 		return
@@ -27,7 +27,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) {
 		s.serveViewer(w, r, stack)
 		return
 	}
-	r = users.CutPrefix(w, r, found)
+	r = guard.CutPrefix(w, r, found)
 	if !found && access.UserOf(r.Context()).Role.Valid() {
 		s.serveDeclared(w, r, s.handle)
 		return
@@ -35,11 +35,11 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) {
 	var u access.User
 	var err error
 	if found {
-		u, err = s.guard.Identify(r.Context(), connOf(r), proof)
+		u, err = s.guard.Identify(r.Context(), wire.ConnOf(r), proof)
 	}
 	if u.Role.Valid() {
 		var done func()
-		r, done = s.guard.While(r, connOf(r), u, func(v *store.View) bool { return proof.Find(v) != nil })
+		r, done = s.guard.While(r, wire.ConnOf(r), u, func(v *store.View) bool { return proof.Find(v) != nil })
 		defer done()
 	} else {
 		r = r.WithContext(access.WithUser(r.Context(), u))
@@ -66,7 +66,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) {
 
 // serveDeclared is like serve, but lets an admin act for another user.
 func (s *Server) serveDeclared(w http.ResponseWriter, r *http.Request, handler http.HandlerFunc) {
-	r, done, err := s.guard.Declared(r, connOf(r))
+	r, done, err := s.guard.Declared(r, wire.ConnOf(r))
 	defer done()
 	if err != nil {
 		handler = func(w http.ResponseWriter, r *http.Request) { s.replyError(w, r, err) }

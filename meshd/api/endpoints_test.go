@@ -10,6 +10,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/audit"
@@ -218,7 +219,7 @@ func TestAllCalls(t *testing.T) {
 // TestAllCallsCoverAllRoutes checks that allCalls has at least one call for every route.
 func TestAllCallsCoverAllRoutes(t *testing.T) {
 	calls := allCalls()
-	for _, rt := range api.New(api.Config{}).Routes() {
+	for _, rt := range api.New(api.Config{Features: meshd.Machine{}.Features()}).Routes() {
 		if path := strings.Fields(rt.String())[1]; path == "/metrics" || strings.HasPrefix(path, "/mesh/") {
 			continue // not in Docker's API; see TestMeshRoutes
 		}

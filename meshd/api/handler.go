@@ -147,7 +147,7 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) error {
 	if r, err = s.tasks.Resolve(r); err != nil {
 		return err
 	}
-	return s.stacks.Serve(w, r, connOf(r))
+	return s.stacks.Serve(w, r, wire.ConnOf(r))
 }
 
 // route calls the handler for a request whose path has no version.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/apitest"
-	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/check"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -55,8 +55,8 @@ func TestLabelsWithoutEffect(t *testing.T) {
 
 	var got []string
 	r.Control.Store().View(func(v *store.View) {
-		c := judge.Case{View: v, Now: time.Now()}
-		for _, j := range judge.All() {
+		c := check.Case{View: v, Now: time.Now()}
+		for _, j := range apitest.Checks() {
 			keys := []string{""}
 			if j.Keys != nil {
 				keys = j.Keys(v)

@@ -38,7 +38,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		defer handlers.Done()
 		// A client may keep the connection of an exec open after the exec has ended. The handler
 		// would wait for the client, and http.Server does not close hijacked connections.
-		defer context.AfterFunc(requests, func() { _ = connOf(r).Close() })()
+		defer context.AfterFunc(requests, func() { _ = wire.ConnOf(r).Close() })()
 		serve.ServeHTTP(w, r)
 	})
 	srv.ConnState = func(c net.Conn, state http.ConnState) {
@@ -76,27 +76,19 @@ func (s *Server) HTTPServer(ctx context.Context) *http.Server {
 	protocols.SetUnencryptedHTTP2(!access.UserOf(ctx).Restricted())
 	return &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			r, done := wire.UntilHangup(r, connOf(r))
+			r, done := wire.UntilHangup(r, wire.ConnOf(r))
 			defer done()
 			s.serveTrusted(w, r)
 		}),
 		BaseContext: func(net.Listener) context.Context { return ctx },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			return audit.WithPeer(context.WithValue(ctx, connKey{}, c), c)
+			return audit.WithPeer(wire.WithConn(ctx, c), c)
 		},
 		Protocols:         protocols,
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    maxHeaders,
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
-}
-
-type connKey struct{}
-
-// connOf returns the connection of a request that Serve handles, and nil for others.
-func connOf(r *http.Request) net.Conn {
-	conn, _ := r.Context().Value(connKey{}).(net.Conn)
-	return conn
 }
 
 // serveTrusted handles a request if the client's certificate is still trusted. The listener has checked it only when the
@@ -123,7 +115,7 @@ func (s *Server) scheduleTrustCheck(r *http.Request) *time.Timer {
 		switch {
 		case r.Context().Err() != nil: // the request has ended
 		case s.trusts(r.TLS.PeerCertificates) != nil:
-			_ = connOf(r).Close()
+			_ = wire.ConnOf(r).Close()
 		default:
 			s.scheduleTrustCheck(r)
 		}

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -10,6 +9,8 @@ import (
 	"net/http/httptest"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/meshd/api/wire"
 )
 
 // TestRevokedCertificateEndsRequests checks that the connection of a long request is closed when the client's certificate
@@ -26,7 +27,7 @@ func TestRevokedCertificateEndsRequests(t *testing.T) {
 	server, client := net.Pipe()
 	r := httptest.NewRequest("GET", "/events", nil)
 	r.TLS = &tls.ConnectionState{}
-	r = r.WithContext(context.WithValue(t.Context(), connKey{}, server))
+	r = r.WithContext(wire.WithConn(t.Context(), server))
 	s.scheduleTrustCheck(r)
 	_ = client.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := client.Read(make([]byte, 1)); !errors.Is(err, io.EOF) || checks != 4 {

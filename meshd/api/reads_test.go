@@ -23,13 +23,15 @@ import (
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/api/spec/spectest"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/feature"
+	"github.com/meshd/meshd/meshd/features/web"
 	"github.com/meshd/meshd/meshd/observe"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/measure"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/measure"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -66,17 +68,24 @@ func addDevices(tx *store.Tx) {
 	}
 	for _, n := range tx.Nodes() {
 		next := *n
-		next.Description.Engine.Plugins = append(slices.Clip(n.Description.Engine.Plugins), store.Plugin(feature.EBPF))
+		next.Description.Engine.Plugins = append(slices.Clip(n.Description.Engine.Plugins), store.Plugin(capability.EBPF))
 		tx.Update(&next)
 	}
+}
+
+// twoRoutes is a proxy with a route of each stack.
+type twoRoutes struct{ web.Machine }
+
+func (twoRoutes) Status(context.Context, *url.URL) (routing.Status, error) {
+	return routing.Status{
+		Routes: []routing.Route{{Service: "shopid"}, {Service: "zebraid"}}, Problems: []routing.Problem{{Service: "zebraid"}},
+	}, nil
 }
 
 // shopAndZebra returns a cluster with these two stacks, which share a network.
 func shopAndZebra(t *testing.T, change ...func(*api.Config)) *apitest.Rig {
 	r := apitest.New(t, append(change, func(c *api.Config) {
-		c.HTTPStatus = func(context.Context, *url.URL) (web.Status, error) {
-			return web.Status{Routes: []web.Route{{Service: "shopid"}, {Service: "zebraid"}}, Problems: []web.Problem{{Service: "zebraid"}}}, nil
-		}
+		c.Features = append(feature.List{{Routes: web.Feature(twoRoutes{}).Routes}}, c.Features...)
 	})...)
 	shared := &store.Network{Ready: true}
 	shared.ID, shared.Spec.Name = "sharedid", "shared"

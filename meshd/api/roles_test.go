@@ -14,12 +14,14 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
-	"github.com/meshd/meshd/meshd/api/images"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/features/access/accessapi"
+	"github.com/meshd/meshd/meshd/features/images"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -51,7 +53,9 @@ func roleRows() (rows []roleRow) {
 }
 
 // withUploads adds the routes that need a store of images. No row gets far enough to call it.
-func withUploads(c *api.Config) { c.Images = struct{ images.Store }{} }
+func withUploads(c *api.Config) {
+	c.Features = meshd.Machine{Images: images.Machine{Store: struct{ images.Store }{}}}.Features()
+}
 
 // team is a manager with the objects that the tables name, and a token for each restricted user.
 type team struct {
@@ -76,7 +80,7 @@ func newTeam(t *testing.T) *team {
 	r.Control.Tunnels = membertest.Tunnels{"node1id": node.Listener.Addr().String()}
 	for _, name := range tableUsers[1 : len(tableUsers)-1] {
 		parts := strings.Split(name, "-")
-		added := r.Do("POST", report.CredentialsPath, report.AddCredential{Name: name, Role: parts[0], Stacks: parts[1:], Life: time.Hour})
+		added := r.Do("POST", accessapi.Add.Path, accessapi.AddCredential{Name: name, Role: parts[0], Stacks: parts[1:], Life: time.Hour})
 		r.tokens[name] = apitest.Decode[report.Issued](added.Want(201, "")).Token
 	}
 	r.Do("POST", "/networks/create", expand(`{"Name":"shop_y",LABEL,"Driver":"overlay"}`)).Want(201, "")
@@ -124,7 +128,7 @@ func (r *team) changes() (count uint64) {
 }
 
 func TestEachRouteHasRoles(t *testing.T) {
-	var c api.Config
+	c := api.Config{Features: meshd.Machine{}.Features()}
 	withUploads(&c)
 	routes, covered := api.New(c).Routes(), map[int]bool{}
 	for _, row := range roleRows() {
@@ -166,10 +170,10 @@ func TestRoles(t *testing.T) {
 // No request for which a deployer is sent to the role admin passes with grants. Package allow tests the same for the fields of specs.
 func TestRoleAdminIsAdvisedOnlyWhereNoGrantHelps(t *testing.T) {
 	plain, granted, count := newTeam(t), newTeam(t), 0
-	all := report.Grants{
+	all := accessapi.Grants{
 		Stack: "shop", Hosts: []string{"*"}, Ports: []string{"auto", "1-65535"}, Networks: []string{"zebra_x"}, Images: []string{"*"},
 	}
-	granted.Do("POST", report.GrantsPath, all).Want(200, "")
+	granted.Do("POST", accessapi.Grant.Path, all).Want(200, "")
 	for _, row := range roleRows() {
 		if row.marks[slices.Index(tableUsers, "deployer-shop")] == 'y' {
 			continue
@@ -203,7 +207,8 @@ func TestRolesOnOtherPaths(t *testing.T) {
 				}
 			}
 			for _, other := range []string{
-				"/v1.44" + path, "/" + path + "/", report.IssuersPath + "/../../.." + path, "/_ping/%2e%2e" + strings.ReplaceAll(path, "/", "%2f"), strings.ToUpper(path),
+				"/v1.44" + path, "/" + path + "/", accessapi.ListIssuers.Path + "/../../.." + path,
+				"/_ping/%2e%2e" + strings.ReplaceAll(path, "/", "%2f"), strings.ToUpper(path),
 			} {
 				refused(other, 401, 403, 404)
 			}

@@ -13,7 +13,6 @@ import (
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/ipvs/lvs"
 	"github.com/meshd/meshd/ipvs/nat"
-	"github.com/meshd/meshd/meshd/dataplane/containers"
 	"github.com/meshd/meshd/overlay"
 )
 
@@ -83,7 +82,7 @@ func OpenBalancer(cfg BalancerConfig, o *overlay.Overlay, path Datapath) (*Balan
 		})
 	}
 	if e, ok := b.edgeBalancer.(*ebpf.Balancer); ok && err == nil {
-		e.CheckContainers(containers.Of(o))
+		e.CheckContainers(ContainersOf(o))
 	}
 	b.layers.Node = b.edgeBalancer
 	return b, err
@@ -164,7 +163,7 @@ func (b *Balancer) Set(s ipvs.State) error {
 	return err
 }
 
-// Held implements ipvs.Holder.
+// Held implements ipvs.StateReader.
 func (b *Balancer) Held() (ipvs.State, error) { return b.layers.Held() }
 
 // Contacts visits the balanced connections. It needs eBPF for all of them.

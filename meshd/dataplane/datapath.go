@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/internal/durable"
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/ipvs/nat"
@@ -41,7 +42,9 @@ type Kernel struct {
 	Balancer *Balancer
 	Policy   *Policy
 	Path     Datapath
-	Limits   *KernelLimits
+
+	relay  *multicast.Client
+	limits *overlimit.Counter
 }
 
 // KernelConfig configures OpenKernel.
@@ -119,7 +122,7 @@ func (cfg KernelConfig) open(driver overlay.Driver, why string) (Kernel, error) 
 			cfg.Overlay.Logger.Warn("cannot remove the network policy of the former data path", "error", err)
 		}
 	}
-	return Kernel{o, b, p, path, &KernelLimits{balancer: b, policy: p, relay: relay}}, nil
+	return Kernel{o, b, p, path, relay, new(overlimit.Counter)}, nil
 }
 
 // log logs the data path and what it lacks.
@@ -160,12 +163,12 @@ func (uncounted) Suspects(ctx context.Context, _ func(ipvs.Suspect)) error {
 func (uncounted) Fill() (map[string]ebpf.Fill, error) { return nil, nil }
 
 // MapFills returns how full the kernel maps of the overlay and the balancer are.
-func MapFills(o *overlay.Overlay, b *Balancer) ([]observe.MapFill, error) {
+func (k Kernel) MapFills() ([]observe.MapFill, error) {
 	var out []observe.MapFill
-	for name, f := range o.Fill() {
+	for name, f := range k.Overlay.Fill() {
 		out = append(out, observe.MapFill{Part: "overlay", Map: name, Entries: f.Entries, Capacity: f.Capacity})
 	}
-	fill, err := b.Fill()
+	fill, err := k.Balancer.Fill()
 	for name, f := range fill {
 		out = append(out, observe.MapFill{Part: "balancer", Map: name, Entries: f.Entries, Capacity: f.Capacity})
 	}
@@ -173,8 +176,8 @@ func MapFills(o *overlay.Overlay, b *Balancer) ([]observe.MapFill, error) {
 }
 
 // ConnectionTables returns how full the tables of connections are, by the part that keeps them. Without eBPF there are none.
-func ConnectionTables(b *Balancer, p *Policy) (map[string]conntable.Status, error) {
-	counted, ok := b.edgeBalancer.(*ebpf.Balancer)
+func (k Kernel) ConnectionTables() (map[string]conntable.Status, error) {
+	counted, ok := k.Balancer.edgeBalancer.(*ebpf.Balancer)
 	if !ok {
 		return nil, nil
 	}
@@ -183,7 +186,7 @@ func ConnectionTables(b *Balancer, p *Policy) (map[string]conntable.Status, erro
 		return nil, err
 	}
 	tables := map[string]conntable.Status{"balancer": conntable.Status(balanced)}
-	filtered, err := p.programs.Table()
+	filtered, err := k.Policy.programs.Table()
 	if filtered.Limit > 0 {
 		tables["policy"] = filtered
 	}

@@ -1,10 +1,18 @@
-// Package dataplane applies the cluster's state to this node's networks, load balancer and resolver.
+// Package dataplane applies the cluster's state to this node's overlay networks, load balancer, network policy and DNS resolver.
 //
-// Dataplane compiles each new view with meshd/plan, applies it, retries after errors, and acknowledges what the kernel holds. Liveness
-// removes unreachable nodes from service. OpenKernel and OpenResolver open the parts that fit this machine's kernel.
+// Managers send each node a view, which is the part of the state that the node needs. These types work together:
 //
-// A restarted daemon leaves the kernel alone until a manager has sent the state, or it would cut off everything that runs. It restores only network
-// policy and floating addresses from its own files, since containers restart and addresses move without a manager.
+//   - [Dataplane] compiles each new view with meshd/plan, applies the result, and retries after errors. It acknowledges the revisions that
+//     the kernel holds.
+//   - [Kernel] and [Resolver] are the components that it configures. [OpenKernel] chooses the implementations that this machine's kernel
+//     supports, and [OpenResolver] starts the resolver.
+//   - [Liveness] detects unreachable nodes, and has them removed from DNS and load balancing.
+//   - [Containers] tells the connection tracking tables which sockets the containers of this node have.
+//   - [Resetter] closes the connections to a former primary, and those of removed devices.
+//
+// A restarted daemon does not touch the kernel until a manager has sent a view, because an empty state would disconnect all running
+// containers. It restores only network policy and floating IPs from its own files, since containers restart and floating IPs move without a
+// manager.
 package dataplane
 
 import (
@@ -24,7 +32,6 @@ import (
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/dataplane/reset"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/plan"
@@ -58,7 +65,7 @@ type Config struct {
 	// Gateway is where devices enter. It is optional.
 	Gateway interface{ Set(vpn.State) error }
 	// Resetter ends the connections to former primaries. It is optional.
-	Resetter *reset.Resetter
+	Resetter *Resetter
 	// Resolver answers queries for the names of services and tasks.
 	Resolver interface{ Set(dns.State) }
 	// Lookups remembers the addresses that tasks got for outside names. It is optional.
@@ -248,28 +255,27 @@ func (d *Dataplane) Overlap(n protocol.Network) error { return d.routes.overlap(
 // WarnOfRoutes logs which routes of the machine keep tasks of these networks from this node.
 func (d *Dataplane) WarnOfRoutes(networks []protocol.Network) { d.routes.warn(networks) }
 
-// Delays before a failed update is retried.
-const (
-	firstRetry  = 100 * time.Millisecond
-	lastRetry   = 5 * time.Second
-	retryFactor = 2
-)
-
 // Run applies views until ctx ends.
 func (d *Dataplane) Run(ctx context.Context) error {
-	retry, outrun := firstRetry, 0
+	retry, outrun := tick.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}, 0
 	timer := time.NewTimer(checkPeriod)
 	defer timer.Stop()
 	if d.cfg.Resetter != nil {
 		defer d.cfg.Resetter.Wait()
 	}
 	_, reachChanged := d.unreached()
+	var webChanged <-chan struct{}
+	if d.cfg.Web != nil {
+		webChanged = d.cfg.Web.Changed
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-d.wake:
 		case <-reachChanged:
+		case <-webChanged:
+			d.machineChanged.Store(true)
 		case <-timer.C:
 			d.machineChanged.Store(true)
 		}
@@ -282,10 +288,10 @@ func (d *Dataplane) Run(ctx context.Context) error {
 		}
 		d.mu.Unlock()
 		if err != nil {
-			d.log.Error("data plane does not hold the newest state yet", "error", err, "retry", retry)
-			next, retry = retry, min(retry*retryFactor, lastRetry)
+			next = retry.Next()
+			d.log.Error("data plane does not hold the newest state yet", "error", err, "retry", next)
 		} else {
-			retry = firstRetry
+			retry.Reset()
 		}
 		timer.Reset(next)
 		outrun++

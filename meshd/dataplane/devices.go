@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
@@ -47,7 +47,7 @@ func (d *Dataplane) setGateway(ctx context.Context, out plan.Output) error {
 			d.log.Warn("private sites are closed until the HTTP proxy responds", "error", err)
 		}
 		out.Gateway.Web = slices.DeleteFunc(slices.Clone(out.Gateway.Web), func(port uint16) bool {
-			return !slices.ContainsFunc(status.Listeners, func(l web.Listener) bool {
+			return !slices.ContainsFunc(status.Listeners, func(l routing.Listener) bool {
 				return l.Problem == "" && plan.WildcardPort(l.Address) == port
 			})
 		})

@@ -6,7 +6,6 @@ import (
 
 	"github.com/meshd/meshd/internal/conntable"
 	"github.com/meshd/meshd/ipvs/lvs"
-	"github.com/meshd/meshd/meshd/dataplane/containers"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/nft/policyfilter"
@@ -55,7 +54,7 @@ func (cfg KernelConfig) newPolicy(o *overlay.Overlay, path Datapath, files *poli
 		c.Filter, c.Watch, supported = table.Wrap(policyfilter.New(plan.ResolverPort)), policyfilter.Watch, policyfilter.CanEnforce
 	} else {
 		p.programs = ebpf.New(o, conntable.Limit(cfg.Balancer.Connections), log)
-		p.programs.Containers = containers.Of(o)
+		p.programs.Containers = ContainersOf(o)
 		c.Filter = table.Wrap(p.programs)
 	}
 	c.Inherited = func() bool { return !driverChanges(o, path.Driver) && (p.programs == nil || p.programs.Inherited()) }

@@ -18,6 +18,8 @@ import (
 	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/attach"
+	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/lookups"
 )
 
@@ -33,7 +35,7 @@ type Resolver struct {
 	Lookups *lookups.Table
 	// Limits counts for the server and for Lookups.
 	Limits overlimit.Counter
-	keeper *standby.Keeper
+	keeper *standby.Supervisor
 	// stop ends the keeper, and then the server.
 	stop [2]func()
 }
@@ -74,6 +76,15 @@ func start(run func(context.Context)) (stop func()) {
 		cancel()
 		running.Wait()
 	}
+}
+
+// Attach connects the resolver to the engine's network driver, and reports lookups to record; see lookups.Table.OnLookup.
+// OpenResolver cannot do that: containers query the resolver all the time, so it must serve before the driver opens.
+func (r *Resolver) Attach(driver *attach.Driver, record func(w *policy.Workload, name string, refused bool)) {
+	r.Lookups.OnLookup(record)
+	r.SetNext(driver.DialEngineResolver)
+	r.SetInside(driver.DialFrom)
+	r.Lookups.OnConfine(driver.Reconfine)
 }
 
 // AnswerInKernel has the kernel answer queries that containers repeat, until this process ends. It does nothing if

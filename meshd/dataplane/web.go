@@ -16,19 +16,21 @@ import (
 	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 )
 
 // Web configures the node's HTTP proxy.
 type Web struct {
 	// Proxy receives the desired state.
-	Proxy interface{ Set(web.State) error }
+	Proxy interface{ Set(routing.State) error }
+	// Changed receives a value when the proxy should get its state again. It is optional.
+	Changed <-chan struct{}
 	// Resume is called instead while no manager has sent one. It is optional.
 	Resume func() error
 	// Prepare gets the callers of a state before its policy applies. It is optional.
-	Prepare func([]web.Caller)
+	Prepare func([]routing.Caller)
 	// Status is that of the proxy. Only devices need it.
-	Status func(context.Context, *url.URL) (web.Status, error)
+	Status func(context.Context, *url.URL) (routing.Status, error)
 	// ForwardsFile persists the port forward of each task, because the proxy keeps running while meshd restarts.
 	ForwardsFile string
 	// HTTP and HTTPS are the proxy's listen addresses.
@@ -36,13 +38,13 @@ type Web struct {
 	// AccessLog is the path of the access log, or empty for none.
 	AccessLog string
 	// Secrets returns the secrets that the services' labels and the ACME settings refer to, and whether they are outdated. It is optional.
-	Secrets func(services []web.Service, acme web.ACME, changed string) (map[string][]byte, bool)
+	Secrets func(services []routing.Service, acme routing.ACME, changed string) (map[string][]byte, bool)
 
 	mu       sync.Mutex
 	forwards map[string]uint16 // the port forwards that the proxy may be using
 	idle     bool              // whether the proxy has been given an empty state
 	behind   bool              // whether the proxy has outdated secrets
-	moved    []netip.Addr      // see web.State
+	moved    []netip.Addr      // see routing.State
 }
 
 // SetMoved has the HTTP proxy close its connections on these addresses, which other nodes hold now.
@@ -98,7 +100,7 @@ func (w *Web) set(out plan.Output) error {
 	var outdated bool
 	err := w.remember(both)
 	if err == nil {
-		s := web.State{HTTP: w.HTTP, HTTPS: w.HTTPS, Services: out.Web, ACME: out.ACME, Proxies: out.Proxies, AccessLog: w.AccessLog}
+		s := routing.State{HTTP: w.HTTP, HTTPS: w.HTTPS, Services: out.Web, ACME: out.ACME, Proxies: out.Proxies, AccessLog: w.AccessLog}
 		s.Published, s.Callees, s.Callers = w.published(out.IPVS), out.Callees, out.Callers
 		s.ClosedByDefault = out.ClosedByDefault
 		if len(out.Gateway.Web) > 0 {

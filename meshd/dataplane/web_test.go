@@ -10,21 +10,21 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 )
 
 type fakeProxy struct {
-	sets []web.State
+	sets []routing.State
 	fail error
 }
 
-func (f *fakeProxy) Set(s web.State) error {
+func (f *fakeProxy) Set(s routing.State) error {
 	f.sets = append(f.sets, s)
 	return f.fail
 }
 
 func served(forwards map[string]uint16) plan.Output {
-	return plan.Output{IPVS: ipvs.State{MeshVNI: 4096}, Web: []web.Service{{ID: "s1"}}, Forwards: forwards}
+	return plan.Output{IPVS: ipvs.State{MeshVNI: 4096}, Web: []routing.Service{{ID: "s1"}}, Forwards: forwards}
 }
 
 // A port forward belongs to its task as long as the proxy may use it, also after a restart of meshd.
@@ -76,7 +76,7 @@ func TestNothingToServe(t *testing.T) {
 func TestNetworksWithCalleesWaitForTheProxy(t *testing.T) {
 	w := &Web{Proxy: &fakeProxy{fail: errors.New("busy")}, idle: true}
 	services := []ipvs.Service{{VNI: 4097, ByPacket: true}, {VNI: 4098}}
-	err := w.set(plan.Output{IPVS: ipvs.State{Services: services}, Callees: []web.Callee{{ID: "s1"}}})
+	err := w.set(plan.Output{IPVS: ipvs.State{Services: services}, Callees: []routing.Callee{{ID: "s1"}}})
 	if vnis, confined := failedNetworks(err); !confined || !vnis[4097] || vnis[4098] {
 		t.Errorf("%v must concern network 4097, but not 4098", err)
 	}

@@ -12,12 +12,14 @@ import (
 func Advertised(foreign []netip.Addr, ways []Connection) (out []Finding) {
 	const advice = "unless NAT forwards it to this machine, correct it here: meshctl swarm reconnect --advertise-addr ADDRESS"
 	for _, a := range foreign {
-		f := problem("address", advice, "this node advertises %s, which is not an address of this machine, and no packet of another node arrives", a)
+		f := Fail("address", advice, "this node advertises %s, which is not an address of this machine, and no packet of another node arrives", a)
 		switch {
 		case slices.ContainsFunc(ways, func(w Connection) bool { return w.Arrived.Source.IsValid() || w.GossipUDP == "" }):
-			f = passed("address", "this node advertises %s, which is not an address of this machine; packets of other nodes arrive, as they do behind NAT", a)
+			f = Pass("address",
+				"this node advertises %s, which is not an address of this machine; packets of other nodes arrive, as they do behind NAT", a)
 		case len(ways) == 0:
-			f.Level, f.Says = Unseen, "this node advertises "+a.String()+", which is not an address of this machine, and there is no other node to test it"
+			f.Level, f.Says = Skipped, "this node advertises "+a.String()+
+				", which is not an address of this machine, and there is no other node to test it"
 		}
 		out = append(out, f)
 	}
@@ -26,6 +28,6 @@ func Advertised(foreign []netip.Addr, ways []Connection) (out []Finding) {
 
 // AddressLost reports that the machine no longer has an address of its node. instead may replace it, or is zero.
 func AddressLost(instead netip.Addr) Finding {
-	return problem("address", "bring its interface back, or run here: "+report.Readdress(instead),
+	return Fail("address", "bring its interface back, or run here: "+report.Readdress(instead),
 		"this machine no longer has the address of its node, so other nodes cannot reach its tasks")
 }

@@ -11,7 +11,7 @@ import (
 func TestAdvertised(t *testing.T) {
 	foreign := []netip.Addr{netip.MustParseAddr("203.0.113.1")}
 	for want, ways := range map[Level][]Connection{
-		Unseen:  nil,
+		Skipped: nil,
 		Problem: {{Peer: "a", GossipUDP: "no response"}},
 		OK:      {{Peer: "a", GossipUDP: "no response", Arrived: overlay.Arrival{Source: foreign[0]}}},
 	} {

@@ -1,15 +1,18 @@
-// Package doctor finds problems of a machine and its cluster, and suggests solutions. It changes nothing.
+// Package doctor implements the diagnostic checks of "meshctl doctor". It finds problems of a machine and its cluster, and suggests
+// solutions. It changes nothing.
 //
-// Machine examines a machine, with or without a running daemon. All nodes test their connections to each other at the same
-// time, and Judge evaluates their reports. Each node also starts a container in which Inside tests what containers can reach,
-// and Trial evaluates the result.
+// Each check returns a [Finding], and a [Report] has the findings of one node. There are three main groups of checks:
+//
+//   - [Machine] checks the local machine, with or without a running daemon.
+//   - [CompareConnections] evaluates the reports of all nodes, which have tested their connections to each other at the same time.
+//   - [Inside] runs in a short-lived container and tests what containers can reach. [Trial.Findings] evaluates the result.
+//
+// Package selftest runs these tests on a node, and meshd/api/doctor collects the reports.
 package doctor
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/meshd/meshd/internal/phrase"
@@ -24,7 +27,7 @@ type Level = report.Level
 const (
 	OK      = report.OK
 	Problem = report.Problem
-	Unseen  = report.Unseen
+	Skipped = report.Skipped
 )
 
 // Names of checks that problems treat in a way of their own.
@@ -35,8 +38,8 @@ const (
 	CheckTrial      = "own network"
 )
 
-// WayOut returns the advice for the problem that a node fails a check, or "" if only the doctor has any.
-func WayOut(check, node string) string {
+// Remedy returns the advice for the problem that a node fails a check, or "" if only the doctor has any.
+func Remedy(check, node string) string {
 	const bridge = "add --datapath=bridge to MESHD_FLAGS in /etc/default/meshd and restart meshd"
 	switch check {
 	case CheckDataPath:
@@ -53,29 +56,8 @@ func WayOut(check, node string) string {
 // Finding is the result of one check.
 type Finding = report.Finding
 
-func passed(check, says string, args ...any) Finding {
-	return Finding{Check: check, Level: OK, Says: fmt.Sprintf(says, args...)}
-}
-
-func problem(check, advice, says string, args ...any) Finding {
-	return Finding{Check: check, Level: Problem, Says: fmt.Sprintf(says, args...), Advice: advice}
-}
-
-// unseen returns the finding for a check that failed itself.
-func unseen(check string, why error) Finding {
-	f := Finding{Check: check, Level: Unseen, Says: why.Error()}
-	switch {
-	case !errors.Is(why, os.ErrPermission):
-	case os.Geteuid() != 0:
-		f.Advice = "run it as root on this machine"
-	default:
-		f.Advice = "it is denied even to root: by the settings of the unit (systemctl cat meshd), a security module or a container around meshd"
-	}
-	return f
-}
-
-// some returns the first few of many names.
-func some(names []string) string {
+// Some returns the first few of many names.
+func Some(names []string) string {
 	const named = 5
 	return phrase.Some(names, named)
 }
@@ -116,22 +98,22 @@ const skewLimit = 5 * time.Second
 func Skew(r Report, now time.Time) Finding {
 	skew := r.Time.Sub(now).Abs()
 	if skew > skewLimit {
-		return problem("clock", "set both machines' clocks by NTP: certificates, schedules and logs depend on them",
+		return Fail("clock", "set both machines' clocks by NTP: certificates, schedules and logs depend on them",
 			"it differs by %v from the manager's", skew.Round(time.Second))
 	}
-	return passed("clock", "it differs by less than %v from the manager's", skewLimit)
+	return Pass("clock", "it differs by less than %v from the manager's", skewLimit)
 }
 
 // LostEBPF reports that a node which had eBPF has fallen back to the driver without it.
 func LostEBPF(why string) Finding {
 	const lost = "sleeping services, scaling by connections, VPN devices, an encrypted ingress network, published ports on 127.0.0.1, " +
 		"direct routing, ejection of failing tasks, some algorithms of mesh.lb, and the statistics of connections"
-	return problem(CheckDataPath, WayOut(CheckDataPath, "this machine"), "it had eBPF, and now lacks %s; %s", lost, why)
+	return Fail(CheckDataPath, Remedy(CheckDataPath, "this machine"), "it had eBPF, and now lacks %s; %s", lost, why)
 }
 
 // DataPath reports which driver carries a node's packets. Without eBPF, it refers to the documentation of the differences.
 func DataPath(driver overlay.Driver, why string) Finding {
-	f := passed(CheckDataPath, "%s, %s", driver, why)
+	f := Pass(CheckDataPath, "%s, %s", driver, why)
 	if driver == overlay.DriverBridge {
 		f.Advice = "see docs/data-path.md for what is different without eBPF"
 	}
@@ -146,14 +128,16 @@ const certificateWarning = 7 * 24 * time.Hour
 func Certificate(expires, now time.Time) Finding {
 	left := expires.Sub(now)
 	if left < 0 {
-		return problem("certificate", "check the clock; if the certificates of most managers have expired, run on each manager: meshctl swarm reconnect",
+		return Fail("certificate",
+			"check the clock; if the certificates of most managers have expired, run on each manager: meshctl swarm reconnect",
 			"it expired at %s", expires.Format(time.RFC3339))
 	}
 	if left < certificateWarning {
-		return problem("certificate", "nodes renew it at half of its validity: check the node's log for why meshd cannot reach a manager, and check its clock",
+		return Fail("certificate",
+			"nodes renew it at half of its validity: check the node's log for why meshd cannot reach a manager, and check its clock",
 			"it expires at %s", expires.Format(time.RFC3339))
 	}
-	return passed("certificate", "it is valid until %s", expires.Format(time.DateOnly))
+	return Pass("certificate", "it is valid until %s", expires.Format(time.DateOnly))
 }
 
 // rootWarning is the remaining validity below which the root certificate counts as a problem.
@@ -162,10 +146,10 @@ const rootWarning = 30 * 24 * time.Hour
 // Root checks the cluster's root certificate.
 func Root(expires, now time.Time) Finding {
 	if expires.Sub(now) < rootWarning {
-		return problem("root CA", "docker swarm ca --rotate, while all nodes are up: when it has expired, nodes refuse each other",
+		return Fail("root CA", "docker swarm ca --rotate, while all nodes are up: when it has expired, nodes refuse each other",
 			"it expires at %s", expires.Format(time.RFC3339))
 	}
-	return passed("root CA", "it is valid until %s", expires.Format(time.DateOnly))
+	return Pass("root CA", "it is valid until %s", expires.Format(time.DateOnly))
 }
 
 // Session is the WireGuard session with another node.
@@ -181,23 +165,24 @@ func Encryption(sessions []Session, now time.Time) (out []Finding) {
 	for _, s := range sessions {
 		switch {
 		case !s.Unreached(now) && s.Pending && !s.Down:
-			out = append(out, problem(check, "if that lasts, let large UDP packets and their fragments pass between them",
+			out = append(out, Fail(check, "if that lasts, let large UDP packets and their fragments pass between them",
 				"traffic to %s is not encrypted yet: WireGuard has a session, but packets of the full size have not passed it", s.Name))
 		case !s.Unreached(now):
 		case !s.Keyed:
-			out = append(out, problem(check, "see the other findings and journalctl -u meshd on both nodes",
+			out = append(out, Fail(check, "see the other findings and journalctl -u meshd on both nodes",
 				"no WireGuard session with %s: this node has no WireGuard device, or has not received that node's key", s.Name))
 		case s.Pending:
-			out = append(out, problem(check, fmt.Sprintf("open UDP port %d between them, and the other of WireGuard's two ports; "+
+			out = append(out, Fail(check, fmt.Sprintf("open UDP port %d between them, and the other of WireGuard's two ports; "+
 				"or trust their network: meshctl swarm update --trusted-subnets SUBNET", s.Endpoint.Port()),
 				"traffic to %s is not encrypted yet: WireGuard's handshakes with %s get no response", s.Name, s.Endpoint))
 		default:
-			out = append(out, problem(check, fmt.Sprintf("solve problems with the address or the ports of both nodes first; if there are none, open UDP port %d between them, and the other of WireGuard's two ports", s.Endpoint.Port()),
+			out = append(out, Fail(check, fmt.Sprintf("solve problems with the address or the ports of both nodes first; if there are none, "+
+				"open UDP port %d between them, and the other of WireGuard's two ports", s.Endpoint.Port()),
 				"no WireGuard session with %s: handshakes with %s get no response", s.Name, s.Endpoint))
 		}
 	}
 	if len(sessions) > 0 && len(out) == 0 {
-		out = append(out, passed(check, "WireGuard sessions with all %d nodes that need one", len(sessions)))
+		out = append(out, Pass(check, "WireGuard sessions with all %d nodes that need one", len(sessions)))
 	}
 	return out
 }
@@ -207,22 +192,23 @@ func Quorum(managers, reachable int, leader bool) Finding {
 	need := managers/2 + 1
 	switch {
 	case !leader && reachable >= need:
-		return problem("quorum", "if that lasts, see journalctl -u meshd on the managers, and check that all of them reach each other and have free disk space",
+		return Fail("quorum",
+			"if that lasts, see journalctl -u meshd on the managers, and check that all of them reach each other and have free disk space",
 			"%d of %d managers are reachable, but no leader responds", reachable, managers)
 	case !leader:
-		return problem("quorum", "see below why each is silent; only if they are lost for good, remove all other managers, "+
+		return Fail("quorum", "see below why each is silent; only if they are lost for good, remove all other managers, "+
 			"with the changes that only they have: meshctl swarm init --force-new-cluster on one of those left",
 			"%d of %d managers are reachable, %d are needed", reachable, managers, need)
 	case reachable < managers:
-		return problem("quorum", "bring them back, or demote and remove them", "%d of %d managers are unreachable", managers-reachable, managers)
+		return Fail("quorum", "bring them back, or demote and remove them", "%d of %d managers are unreachable", managers-reachable, managers)
 	}
-	return passed("quorum", "all %d managers are reachable; %d may fail", managers, managers-need)
+	return Pass("quorum", "all %d managers are reachable; %d may fail", managers, managers-need)
 }
 
 // Inactive reports why a node that has joined a swarm does not take part in it.
-func Inactive(why, advice string) Finding { return problem("swarm", advice, "%s", why) }
+func Inactive(why, advice string) Finding { return Fail("swarm", advice, "%s", why) }
 
-// Silent reports why another node does not respond.
-func Silent(name, why, advice string) Finding {
-	return problem("peer", advice, "%s at %s", name, why)
+// Unresponsive reports why another node does not respond.
+func Unresponsive(name, why, advice string) Finding {
+	return Fail("peer", advice, "%s at %s", name, why)
 }

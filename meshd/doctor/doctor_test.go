@@ -70,7 +70,7 @@ func TestJudge(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			reports := two()
 			c.harm(reports)
-			found := Judge(reports, 4789, 7946)
+			found := CompareConnections(reports, 4789, 7946)
 			if c.check == "" {
 				if len(found) > 1 || len(found) == 1 && found[0].Level != OK {
 					t.Errorf("found %+v", found)
@@ -86,7 +86,7 @@ func TestJudge(t *testing.T) {
 
 func TestJudgeWorker(t *testing.T) {
 	r := Report{Hostname: "two", Ways: []Connection{{Peer: "a", Hostname: "one", Control: "shut"}}}
-	if found := JudgeWorker(r); len(found) != 2 || found[0].Says != "two -> one: shut" || found[1].Level != Unseen {
+	if found := WorkerConnections(r); len(found) != 2 || found[0].Says != "two -> one: shut" || found[1].Level != Skipped {
 		t.Errorf("found %+v", found)
 	}
 }
@@ -97,7 +97,7 @@ func TestLaterExaminationsImproveReports(t *testing.T) {
 	first[0].Ways[0].Arrived, first[0].Ways[0].GossipUDP = overlay.Arrival{}, "late"
 	first[1].Ways[0].Control, later[1].Ways[0].Control = "shut", "shut"
 	MergeReports(first, later)
-	found := Judge(first, 4789, 7946)
+	found := CompareConnections(first, 4789, 7946)
 	if len(found) != 1 || found[0].Check != "control" {
 		t.Errorf("found %+v", found)
 	}
@@ -136,7 +136,7 @@ func TestTrimmedReports(t *testing.T) {
 			}
 		}
 		MergeReports(first, later)
-		found := Judge(first, 4789, 7946)
+		found := CompareConnections(first, 4789, 7946)
 		if len(found) != c.found || found[0].Says != c.says || len(first[0].Ways) > maxFailing {
 			t.Errorf("%d connections fail, then %d: %d findings, %+v", c.shut, c.later, len(found), found[0])
 		}
@@ -258,10 +258,10 @@ func TestEncryption(t *testing.T) {
 }
 
 func TestOnlyOthersAreToldToBeRoot(t *testing.T) {
-	if told := strings.HasPrefix(unseen("x", syscall.EPERM).Advice, "run it as root"); told == (os.Geteuid() == 0) {
+	if told := strings.HasPrefix(Skip("x", syscall.EPERM).Advice, "run it as root"); told == (os.Geteuid() == 0) {
 		t.Errorf("user %d: told to be root: %v", os.Geteuid(), told)
 	}
-	if f := unseen("x", syscall.EIO); f.Advice != "" {
+	if f := Skip("x", syscall.EIO); f.Advice != "" {
 		t.Errorf("another error has the advice %q", f.Advice)
 	}
 }

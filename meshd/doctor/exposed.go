@@ -14,7 +14,7 @@ import (
 func exposure(port uint16, forwarded []netip.Addr) Finding {
 	addrs, err := overlay.LocalAddrs()
 	if err != nil {
-		return unseen(exposureCheck, err)
+		return Skip(exposureCheck, err)
 	}
 	return exposureOf(append(addrs, forwarded...), port, overlay.OpenToAll)
 }
@@ -29,13 +29,14 @@ func exposureOf(addrs []netip.Addr, port uint16, openToAll func(v6 bool, port ui
 		}
 		open, err := openToAll(v6, port)
 		if err != nil {
-			return unseen(exposureCheck, err)
+			return Skip(exposureCheck, err)
 		}
 		if open {
-			f := passed(exposureCheck, "%d/udp is open to everybody at the public address %s: a sender that forges a node's address reaches unencrypted networks", port, addrs[i])
+			f := Pass(exposureCheck, "%d/udp is open to everybody at the public address %s: "+
+				"a sender that forges a node's address reaches unencrypted networks", port, addrs[i])
 			f.Advice = fmt.Sprintf("unless your provider's firewall closes it, turn on a firewall here, or remove its rule for %d/udp (\"meshctl setup\" removes those of earlier versions); meshd opens the port for the other nodes", port)
 			return f
 		}
 	}
-	return passed(exposureCheck, "%d/udp is not open to everybody at a public address of this machine", port)
+	return Pass(exposureCheck, "%d/udp is not open to everybody at a public address of this machine", port)
 }

@@ -24,13 +24,13 @@ func clock() Finding {
 	state, err := unix.Adjtimex(&t)
 	switch {
 	case err != nil:
-		return unseen(check, err)
+		return Skip(check, err)
 	case state == unix.TIME_ERROR || t.Status&unix.STA_UNSYNC != 0:
-		f := passed(check, "no time service has set the clock since the machine started")
+		f := Pass(check, "no time service has set the clock since the machine started")
 		f.Advice = "certificates, schedules and logs need the right time: apt install chrony, or timedatectl set-ntp true"
 		return f
 	}
-	return passed(check, "the clock is synchronised")
+	return Pass(check, "the clock is synchronised")
 }
 
 // DiskLimits returns the free bytes and inodes below which a disk is low: a tenth of it, but no more than a fixed amount.
@@ -49,7 +49,7 @@ func disk(c Config) Finding {
 		err = unix.Statfs(dir, &fs)
 	}
 	if err != nil {
-		return unseen(check, err)
+		return Skip(check, err)
 	}
 	free := fs.Bavail * uint64(fs.Frsize)
 	bytes, inodes := DiskLimits(&fs)
@@ -57,11 +57,11 @@ func disk(c Config) Finding {
 		bytes, inodes = 1<<30, 1 // the log, a snapshot and the next one
 	}
 	if fs.Files > 0 && fs.Ffree < inodes {
-		return problem(check, "delete small files: managers stop when they cannot write", "%d inodes are free in %s", fs.Ffree, dir)
+		return Fail(check, "delete small files: managers stop when they cannot write", "%d inodes are free in %s", fs.Ffree, dir)
 	}
 	if free < bytes {
-		return problem(check, "make room: managers stop when they cannot write; `du -xh -d 5 $(stat -c %m "+dir+") | sort -h | tail -n 20`"+
+		return Fail(check, "make room: managers stop when they cannot write; `du -xh -d 5 $(stat -c %m "+dir+") | sort -h | tail -n 20`"+
 			" lists the largest directories", "%d MiB are free in %s", free>>20, dir)
 	}
-	return passed(check, "%d GiB are free in %s", free>>30, dir)
+	return Pass(check, "%d GiB are free in %s", free>>30, dir)
 }

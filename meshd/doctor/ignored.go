@@ -13,11 +13,11 @@ func UserRules(chains report.UserChains, differing []string, err error) []Findin
 	const check = "DOCKER-USER"
 	switch {
 	case err != nil:
-		return []Finding{unseen(check, err)}
+		return []Finding{Skip(check, err)}
 	case len(differing) > 0:
-		return []Finding{problem(check, chains.Advice(), "these rules do not apply to published ports as under Docker: %s", some(differing))}
+		return []Finding{Fail(check, chains.Advice(), "these rules do not apply to published ports as under Docker: %s", Some(differing))}
 	case len(chains) > 0:
-		return []Finding{passed(check, "none of its rules treats a published port in another way than under Docker")}
+		return []Finding{Pass(check, "none of its rules treats a published port in another way than under Docker")}
 	}
 	return nil
 }
@@ -27,8 +27,8 @@ func TaskRules(differing []string) []Finding {
 	if len(differing) == 0 {
 		return nil
 	}
-	return []Finding{problem(CheckTaskRules, report.AdviceForTasks(differing),
-		"these rules in DOCKER-USER do not apply to the connections of tasks as under Docker: %s", some(differing))}
+	return []Finding{Fail(CheckTaskRules, report.AdviceForTasks(differing),
+		"these rules in DOCKER-USER do not apply to the connections of tasks as under Docker: %s", Some(differing))}
 }
 
 // solveLimits is the advice for a kernel that lacks a controller of cgroups.
@@ -40,15 +40,15 @@ func IgnoredLimits(services, kinds []string) []Finding {
 	if len(services) == 0 {
 		return nil
 	}
-	return []Finding{problem("limits", solveLimits, "the kernel cannot limit %s, so the engine ignores the limits of %s",
-		strings.Join(kinds, " and "), some(services))}
+	return []Finding{Fail("limits", solveLimits, "the kernel cannot limit %s, so the engine ignores the limits of %s",
+		strings.Join(kinds, " and "), Some(services))}
 }
 
 // engineWarnings passes on what "docker info" warns of.
 func engineWarnings(info engineInfo) (out []Finding) {
 	for _, w := range info.Warnings {
 		first, _, _ := strings.Cut(strings.TrimPrefix(w, "WARNING: "), "\n")
-		f := passed(EngineWarning, "%s", first)
+		f := Pass(EngineWarning, "%s", first)
 		if strings.Contains(first, "No memory limit") {
 			f.Advice = solveLimits
 		}

@@ -41,7 +41,7 @@ type ContainerTests struct {
 // ContainerResults contains the results. Each text is the reason for a failure, or empty.
 type ContainerResults struct {
 	Own, Outside, Beyond string
-	// Reached is the first of Tries.Beyond that answered.
+	// Reached is the first of ContainerTests.Beyond that answered.
 	Reached netip.Addr
 }
 

@@ -8,7 +8,7 @@ func IPsec(policies overlay.IPsecPolicies) (out []Finding) {
 		if len(names) == 0 {
 			return
 		}
-		f := passed("IPsec", "%s: %s", cost, some(names))
+		f := Pass("IPsec", "%s: %s", cost, Some(names))
 		f.Advice = `"ip xfrm policy" lists all policies. If one is a leftover, remove it with "ip xfrm policy delete" and its text above`
 		out = append(out, f)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/meshd/meshd/overlay"
 )
 
-// Judge evaluates the connections between all nodes that sent a report.
-func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
+// CompareConnections evaluates the connections between all nodes that sent a report.
+func CompareConnections(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 	byID, ways := map[string]Report{}, map[[2]string]Connection{}
 	for _, r := range reports {
 		if r.Error == "" {
@@ -24,7 +24,7 @@ func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 	for _, r := range reports {
 		connections += r.Open
 		if r.Shut > 0 {
-			out = append(out, problem("ways", "fix the others first", "%s: %d more connections to other nodes fail", r.Name(), r.Shut))
+			out = append(out, Fail("ways", "fix the others first", "%s: %d more connections to other nodes fail", r.Name(), r.Shut))
 		}
 		for _, w := range r.Ways {
 			peer, known := byID[w.Peer]
@@ -40,19 +40,19 @@ func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 		}
 	}
 	if len(out) == 0 && connections > 0 && sessions { // otherwise the nodes' own findings have the cause
-		out = append(out, passed("ways", "all %d connections between nodes work: control, gossip, overlay", connections))
+		out = append(out, Pass("ways", "all %d connections between nodes work: control, gossip, overlay", connections))
 	}
 	slices.SortStableFunc(out, func(a, b Finding) int { return cmp.Compare(a.Check, b.Check) })
 	return out
 }
 
-// JudgeWorker evaluates the connections that a worker opened to the ports of other nodes.
-func JudgeWorker(r Report) (out []Finding) {
+// WorkerConnections evaluates the connections that a worker opened to the ports of other nodes.
+func WorkerConnections(r Report) (out []Finding) {
 	for _, w := range r.Ways[:min(len(r.Ways), maxFailing)] {
 		out = append(out, pair{node: r.Name(), peer: cmp.Or(w.Hostname, w.Peer), own: w, gossipPort: r.GossipPort}.ports()...)
 	}
 	return append(out, Finding{
-		Check: "cluster", Level: Unseen, Advice: "run the command on a manager",
+		Check: "cluster", Level: Skipped, Advice: "run the command on a manager",
 		Says: "this node is not a manager: it cannot examine other nodes",
 	})
 }
@@ -90,7 +90,7 @@ const samePorts = ", and start meshd with the same --gossip-port and --beside-sw
 // ports evaluates the node's connections to the peer's ports.
 func (p pair) ports() (out []Finding) {
 	add := func(check, advice, says string, args ...any) {
-		out = append(out, problem(check, advice, "%s -> %s: "+says, append([]any{p.node, p.peer}, args...)...))
+		out = append(out, Fail(check, advice, "%s -> %s: "+says, append([]any{p.node, p.peer}, args...)...))
 	}
 	if p.own.Control != "" {
 		add("control", "check that meshd runs on "+p.peer+" and that this is its address (--advertise-addr); if so, open the TCP port for all nodes", "%s", p.own.Control)
@@ -137,5 +137,5 @@ func (p pair) wireGuard() []Finding {
 	const advice = "its handshake passed less than three minutes ago: look for what has changed since, in firewalls or NAT for WireGuard's " +
 		"UDP ports, and see meshctl net check"
 	const silent = "%s -> %s: there is a WireGuard session, but no packet arrives through it"
-	return []Finding{problem(CheckEncryption, advice, silent, p.peer, p.node)}
+	return []Finding{Fail(CheckEncryption, advice, silent, p.peer, p.node)}
 }

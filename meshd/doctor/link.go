@@ -77,9 +77,9 @@ func (f LinkFault) Finding(node, peer string) Finding {
 	}
 	check, says, advice := f.explain(from, to)
 	if f.Kind == FaultLoss || f.Kind == FaultRouters {
-		return problem(check, advice, "%s <-> %s: %s", node, peer, says)
+		return Fail(check, advice, "%s <-> %s: %s", node, peer, says)
 	}
-	return problem(check, advice, "%s -> %s: %s", from, to, says)
+	return Fail(check, advice, "%s -> %s: %s", from, to, says)
 }
 
 func (f LinkFault) explain(from, to string) (check, says, advice string) {

@@ -71,22 +71,22 @@ func kernel() Finding {
 	least := [2]int{5, 10}
 	var major, minor int
 	if n, _ := fmt.Sscanf(release, "%d.%d", &major, &minor); n == 2 && (major < least[0] || major == least[0] && minor < least[1]) {
-		return problem("kernel", "install a newer kernel; 6.6 and later is best", "%s is older than %d.%d", release, least[0], least[1])
+		return Fail("kernel", "install a newer kernel; 6.6 and later is best", "%s is older than %d.%d", release, least[0], least[1])
 	}
-	return passed("kernel", "%s", release)
+	return Pass("kernel", "%s", release)
 }
 
 func cgroups() Finding {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
-		return unseen("cgroup v2", err)
+		return Skip("cgroup v2", err)
 	}
 	for line := range strings.Lines(string(mounts)) {
 		if f := strings.Fields(line); len(f) > 2 && f[2] == "cgroup2" {
-			return passed("cgroup v2", "mounted on %s", f[1])
+			return Pass("cgroup v2", "mounted on %s", f[1])
 		}
 	}
-	f := passed("cgroup v2", "not mounted: connections to virtual IPs are balanced for each packet instead of each socket")
+	f := Pass("cgroup v2", "not mounted: connections to virtual IPs are balanced for each packet instead of each socket")
 	f.Advice = "to save CPU time: mount -t cgroup2 none /sys/fs/cgroup/unified, and restart meshd"
 	return f
 }
@@ -95,11 +95,11 @@ func cgroups() Finding {
 func needs(check, module string, err error) Finding {
 	switch {
 	case err == nil:
-		return passed(check, "supported by the kernel")
+		return Pass(check, "supported by the kernel")
 	case errors.Is(err, os.ErrPermission):
-		return unseen(check, err)
+		return Skip(check, err)
 	}
-	return problem(check, "modprobe "+module+", or use a kernel that supports it", "the kernel refuses it: %v", err)
+	return Fail(check, "modprobe "+module+", or use a kernel that supports it", "the kernel refuses it: %v", err)
 }
 
 func bpf() Finding {
@@ -109,20 +109,20 @@ func bpf() Finding {
 	}
 	switch {
 	case err == nil:
-		return passed(EBPF, "the kernel supports all program types, maps and helpers that are needed")
+		return Pass(EBPF, "the kernel supports all program types, maps and helpers that are needed")
 	case errors.Is(err, os.ErrPermission) && (os.Geteuid() != 0 || overlay.CanForward() != nil): // unprivileged LXC denies only eBPF
-		return unseen(EBPF, err)
+		return Skip(EBPF, err)
 	}
 	if overlay.CanForward() == nil {
-		f := passed(EBPF, "the kernel refuses it (%v); meshd works without it (--datapath=bridge, chosen automatically)", err)
+		f := Pass(EBPF, "the kernel refuses it (%v); meshd works without it (--datapath=bridge, chosen automatically)", err)
 		f.Advice = "for all features, use a kernel from 5.10 on with CONFIG_BPF_SYSCALL, CONFIG_NET_CLS_BPF and CONFIG_CGROUP_BPF"
 		return f
 	}
-	return problem(EBPF, "use a kernel from 5.10 on with CONFIG_BPF_SYSCALL, CONFIG_NET_CLS_BPF and CONFIG_CGROUP_BPF", "%v", err)
+	return Fail(EBPF, "use a kernel from 5.10 on with CONFIG_BPF_SYSCALL, CONFIG_NET_CLS_BPF and CONFIG_CGROUP_BPF", "%v", err)
 }
 
 // Balancer reports which load balancer the machine uses, and why.
-func Balancer(what string) Finding { return passed("load balancer", "%s", what) }
+func Balancer(what string) Finding { return Pass("load balancer", "%s", what) }
 
 func tunnel() Finding { return needs("VXLAN", "vxlan", overlay.CanTunnel()) }
 
@@ -130,14 +130,14 @@ func wireGuard() Finding {
 	inKernel, err := overlay.CanEncrypt()
 	switch {
 	case errors.Is(err, os.ErrPermission):
-		return unseen("WireGuard", err)
+		return Skip("WireGuard", err)
 	case err != nil:
-		return problem("WireGuard", "modprobe wireguard, or modprobe tun for wireguard-go; nodes need it outside of trusted subnets",
+		return Fail("WireGuard", "modprobe wireguard, or modprobe tun for wireguard-go; nodes need it outside of trusted subnets",
 			"neither the kernel's WireGuard nor wireguard-go works: %v", err)
 	case !inKernel:
-		return passed("WireGuard", "wireguard-go, since the kernel has no WireGuard: encryption needs several times as much CPU")
+		return Pass("WireGuard", "wireguard-go, since the kernel has no WireGuard: encryption needs several times as much CPU")
 	}
-	return passed("WireGuard", "supported by the kernel")
+	return Pass("WireGuard", "supported by the kernel")
 }
 
 func filter() Finding { return needs("nftables", "nf_tables", overlay.CanFilter()) }
@@ -148,15 +148,16 @@ func conntrack() Finding {
 	most, merr := readNumber(at + "max")
 	switch {
 	case errors.Is(cerr, os.ErrNotExist):
-		f := unseen("conntrack", errors.New("the module is not loaded; the kernel loads it with the first rule that needs it"))
+		f := Skip("conntrack", errors.New("the module is not loaded; the kernel loads it with the first rule that needs it"))
 		f.Advice = "modprobe nf_conntrack shows whether the kernel has it"
 		return f
 	case cerr != nil || merr != nil:
-		return unseen("conntrack", errors.Join(cerr, merr))
+		return Skip("conntrack", errors.Join(cerr, merr))
 	case count > most/10*9:
-		return problem("conntrack", "sysctl -w net.netfilter.nf_conntrack_max=...: new connections are dropped when the table is full", "%d of %d entries are in use", count, most)
+		return Fail("conntrack", "sysctl -w net.netfilter.nf_conntrack_max=...: new connections are dropped when the table is full",
+			"%d of %d entries are in use", count, most)
 	}
-	return passed("conntrack", "%d of %d entries are in use", count, most)
+	return Pass("conntrack", "%d of %d entries are in use", count, most)
 }
 
 func readNumber(path string) (int, error) {
@@ -173,7 +174,7 @@ const minMTU = 1280
 func mtu() Finding {
 	all, err := net.Interfaces()
 	if err != nil {
-		return unseen("MTU", err)
+		return Skip("MTU", err)
 	}
 	var says []string
 	for _, it := range all {
@@ -183,10 +184,11 @@ func mtu() Finding {
 		}
 		says = append(says, fmt.Sprintf("%s %d", it.Name, it.MTU))
 		if it.MTU < minMTU {
-			return problem("MTU", fmt.Sprintf("ip link set %s mtu 1500, if the network supports it", it.Name), "%s has %d bytes, less than the %d that IPv6 needs", it.Name, it.MTU, minMTU)
+			return Fail("MTU", fmt.Sprintf("ip link set %s mtu 1500, if the network supports it", it.Name),
+				"%s has %d bytes, less than the %d that IPv6 needs", it.Name, it.MTU, minMTU)
 		}
 	}
-	return passed("MTU", "%s", strings.Join(says, ", "))
+	return Pass("MTU", "%s", strings.Join(says, ", "))
 }
 
 // engineTime is the timeout of requests to the engine. Engine 20.10 answers after several seconds while it looks for a registry that it cannot reach.
@@ -202,37 +204,40 @@ func engine(ctx context.Context, c Config) []Finding {
 	var info engineInfo
 	if err := queryEngine(ctx, socket, &info); err != nil {
 		if errors.Is(err, os.ErrPermission) {
-			return []Finding{unseen("engine", err)}
+			return []Finding{Skip("engine", err)}
 		}
-		return []Finding{problem("engine", "start it: systemctl start docker; see journalctl -u docker", "the Docker Engine at %s does not respond: %v", socket, err)}
+		return []Finding{Fail("engine", "start it: systemctl start docker; see journalctl -u docker",
+			"the Docker Engine at %s does not respond: %v", socket, err)}
 	}
 	if info.isSnap() {
-		return []Finding{problem("engine", SolveSnap, Snap)}
+		return []Finding{Fail("engine", SolveSnap, Snap)}
 	}
 	const least = 20
 	major, _, _ := strings.Cut(info.ServerVersion, ".")
-	out := []Finding{passed("engine", "Docker Engine %s at %s", info.ServerVersion, socket)}
+	out := []Finding{Pass("engine", "Docker Engine %s at %s", info.ServerVersion, socket)}
 	if n, err := strconv.Atoi(major); err == nil && n < least {
-		out[0] = problem("engine", "install 20.10 or later", "Docker Engine %s is too old", info.ServerVersion)
+		out[0] = Fail("engine", "install 20.10 or later", "Docker Engine %s is too old", info.ServerVersion)
 	}
 	if crashingEngines.MatchString(info.ServerVersion) {
-		out[0] = problem("engine", "install 29.0.3 or later", "Docker Engine %s can crash when it uses a network plugin such as meshd's", info.ServerVersion)
+		out[0] = Fail("engine", "install 29.0.3 or later",
+			"Docker Engine %s can crash when it uses a network plugin such as meshd's", info.ServerVersion)
 	}
 	switch {
 	case info.LiveRestoreEnabled:
-		out = append(out, passed(LiveRestore, "on: containers keep running while the engine restarts"))
+		out = append(out, Pass(LiveRestore, "on: containers keep running while the engine restarts"))
 	case info.inSwarm() && c.BesideSwarm:
-		f := passed(LiveRestore, "off, since engines in a Docker swarm do not support it: a restart of the engine stops all tasks")
+		f := Pass(LiveRestore, "off, since engines in a Docker swarm do not support it: a restart of the engine stops all tasks")
 		f.Advice = "when this machine has left that swarm, run \"meshctl setup\" again"
 		out = append(out, f)
 	default:
-		out = append(out, problem(LiveRestore, `"live-restore": true in /etc/docker/daemon.json, then systemctl reload docker`, "off: a restart of the engine stops all tasks"))
+		out = append(out, Fail(LiveRestore, `"live-restore": true in /etc/docker/daemon.json, then systemctl reload docker`,
+			"off: a restart of the engine stops all tasks"))
 	}
 	switch {
 	case info.inSwarm() && c.BesideSwarm:
-		out = append(out, passed("engine's swarm", "the engine is in a Docker swarm, and meshd works beside it"))
+		out = append(out, Pass("engine's swarm", "the engine is in a Docker swarm, and meshd works beside it"))
 	case info.inSwarm():
-		out = append(out, problem("engine's swarm", SolveOwnSwarm(socket), OwnSwarm))
+		out = append(out, Fail("engine's swarm", SolveOwnSwarm(socket), OwnSwarm))
 	}
 	return append(append(out, dockerSocket(socket, info)), engineWarnings(info)...)
 }
@@ -277,28 +282,28 @@ func port(ctx context.Context, p ports.Port) Finding {
 	case errors.Is(err, unix.EADDRINUSE):
 		return takenPort(check, p)
 	case err != nil:
-		return unseen(check, err)
+		return Skip(check, err)
 	}
 	if err := it.Close(); err != nil {
-		return unseen(check, err)
+		return Skip(check, err)
 	}
-	return passed(check, "free for %s", p.For)
+	return Pass(check, "free for %s", p.For)
 }
 
 func firewall(p ports.Ports) []Finding {
 	chains, err := overlay.ClosedChains()
 	owned, oerr := overlay.OwnedChains()
 	if err := errors.Join(err, oerr); err != nil {
-		return []Finding{unseen(Firewall, err)}
+		return []Finding{Skip(Firewall, err)}
 	}
 	var out []Finding
 	if len(owned) > 0 {
-		out = append(out, problem(Firewall,
+		out = append(out, Fail(Firewall,
 			`run "meshctl setup": it sets NftablesTableOwner=no, so that other programs may change firewalld's rules`,
 			"these chains drop the DNS queries of containers, and only their owner can change them: %s", strings.Join(owned, ", ")))
 	}
 	if len(chains) == 0 {
-		return append(out, passed(Firewall, "no chain drops incoming packets by default"))
+		return append(out, Pass(Firewall, "no chain drops incoming packets by default"))
 	}
 	return append(out, Finding{
 		Check: Firewall, Level: OK, Says: "these chains drop packets by default: " + strings.Join(chains, ", "),

@@ -11,7 +11,7 @@ import (
 // takenPort returns the finding for a port that is in use on a machine outside of a swarm.
 func takenPort(check string, p ports.Port) Finding {
 	holder := cmp.Or(machine.HolderOf(p.Network, p.Number), "another program")
-	f := problem(check, "stop that program, or use another port: a swarm that is created here chooses one, except for control (--listen-addr)",
+	f := Fail(check, "stop that program, or use another port: a swarm that is created here chooses one, except for control (--listen-addr)",
 		"it is in use by %s, and needed for %s", holder, p.For)
 	if p.For == ports.ForEncryption {
 		f.Level, f.Advice = OK, "meshd takes other ports, unless --wireguard-port names these"
@@ -24,10 +24,10 @@ func takenPort(check string, p ports.Port) Finding {
 func OwnPorts(p ports.Ports, encrypts bool) (out []Finding) {
 	var taken *machine.PortInUseError
 	if errors.As(machine.DataPathInUse(p.DataPath), &taken) {
-		out = append(out, problem("ports", taken.Advice(), "%s, so no overlay network works on this node", taken.Fact()))
+		out = append(out, Fail("ports", taken.Advice(), "%s, so no overlay network works on this node", taken.Fact()))
 	}
 	if p.Given.WireGuard && errors.As(machine.WireGuardInUse(p.WireGuard), &taken) { // otherwise the node takes other ports
-		f := problem("ports", taken.Advice(), "%s, so encryption does not work on this node", taken.Fact())
+		f := Fail("ports", taken.Advice(), "%s, so encryption does not work on this node", taken.Fact())
 		if !encrypts {
 			f.Level, f.Says = OK, f.Says+"; it needs none"
 		}

@@ -19,7 +19,7 @@ func dockerSocket(engine string, info engineInfo) Finding {
 	if machine.EngineHasMoved(engine) {
 		return movedSocket(machine.DockerSocket)
 	}
-	f := passed(checkSocket, "%s leads to the engine, so docker shows no cluster here, and its prunes spare no data", machine.DockerSocket)
+	f := Pass(checkSocket, "%s leads to the engine, so docker shows no cluster here, and its prunes spare no data", machine.DockerSocket)
 	if !info.inSwarm() {
 		f.Advice = "to give it to meshd, run: meshctl setup --docker-socket"
 	}
@@ -31,14 +31,14 @@ func movedSocket(usual string) Finding {
 	err := machine.CheckListener(usual)
 	switch {
 	case errors.Is(err, machine.ErrEngineListens):
-		return problem(checkSocket, "remove the engine's -H for this socket, then: systemctl restart docker meshd-docker.socket",
+		return Fail(checkSocket, "remove the engine's -H for this socket, then: systemctl restart docker meshd-docker.socket",
 			"the engine has taken %s back, so docker shows no cluster here, and its prunes spare no data", usual)
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return problem(checkSocket, "systemctl restart meshd-docker.socket", "nothing listens at %s, so docker does not work here", usual)
+		return Fail(checkSocket, "systemctl restart meshd-docker.socket", "nothing listens at %s, so docker does not work here", usual)
 	case err != nil:
-		return unseen(checkSocket, err)
+		return Skip(checkSocket, err)
 	}
-	return passed(checkSocket, "%s shows the cluster", usual)
+	return Pass(checkSocket, "%s shows the cluster", usual)
 }
 
 // SocketUsers names the running containers that have mounted Docker's usual socket.

@@ -34,8 +34,8 @@ func TestEngineThatTakesItsSocketBack(t *testing.T) {
 
 func TestSocketWhoseListenerIsUnknown(t *testing.T) {
 	usual := filepath.Join(t.TempDir(), "s")
-	if got := movedSocket(usual); got.Level != Unseen {
-		t.Errorf("without a connection: got %+v, want %v", got, Unseen)
+	if got := movedSocket(usual); got.Level != Skipped {
+		t.Errorf("without a connection: got %+v, want %v", got, Skipped)
 	}
 
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: usual})

@@ -19,12 +19,12 @@ func Subnets(networks []protocol.Network, uses []machine.Use) (out []Finding) {
 		}
 		for _, s := range n.Subnets {
 			if why := collision(s.Prefix, uses); why != "" {
-				out = append(out, problem("subnets", advice, "network %s (%s) %s", n.Name, s.Prefix, why))
+				out = append(out, Fail("subnets", advice, "network %s (%s) %s", n.Name, s.Prefix, why))
 			}
 		}
 	}
 	if len(out) == 0 && len(networks) > 0 {
-		out = append(out, passed("subnets", "no network on this node is near the machine's addresses, resolvers or routes"))
+		out = append(out, Pass("subnets", "no network on this node is near the machine's addresses, resolvers or routes"))
 	}
 	return out
 }

@@ -64,10 +64,13 @@ type DeviceCall struct {
 // Findings evaluates a trial.
 func (t Trial) Findings() []Finding {
 	if t.Engineless {
-		return []Finding{{Check: "containers", Level: Unseen, Says: "skipped the DNS, egress and published-port checks: the Docker Engine does not respond"}}
+		return []Finding{
+			{Check: "containers", Level: Skipped, Says: "skipped the DNS, egress and published-port checks: the Docker Engine does not respond"},
+		}
 	}
 	if t.Error != "" {
-		return []Finding{problem("containers", "see journalctl -u meshd and journalctl -u docker", "cannot run a container to test DNS, egress and published ports: %s", t.Error)}
+		return []Finding{Fail("containers", "see journalctl -u meshd and journalctl -u docker",
+			"cannot run a container to test DNS, egress and published ports: %s", t.Error)}
 	}
 	return append([]Finding{t.names(), t.egress(), t.published()}, t.devices()...)
 }
@@ -105,17 +108,17 @@ func (t Trial) names() Finding {
 	const check = "names"
 	switch {
 	case t.Tried.Own != "":
-		return problem(check, t.resolverAdvice(),
+		return Fail(check, t.resolverAdvice(),
 			"a container does not get the cluster's names from this node's resolver at %s: %s", t.Resolver, t.Tried.Own)
 	case len(t.Servers) == 0:
-		return passed(check, "a container resolves the cluster's names; others were not tested, since /etc/resolv.conf has no name server")
+		return Pass(check, "a container resolves the cluster's names; others were not tested, since /etc/resolv.conf has no name server")
 	case t.Tried.Outside == "":
-		return passed(check, "a container resolves the cluster's names, and others through %s", phrase.List(t.Servers))
+		return Pass(check, "a container resolves the cluster's names, and others through %s", phrase.List(t.Servers))
 	case len(t.Silent) == len(t.Servers):
-		return problem(check, "correct /etc/resolv.conf, or allow this machine to reach UDP and TCP port 53 of the name servers",
+		return Fail(check, "correct /etc/resolv.conf, or allow this machine to reach UDP and TCP port 53 of the name servers",
 			"a container resolves only the cluster's names: this machine's name servers do not respond to it: %s", phrase.List(t.Silent))
 	}
-	return problem(check, "see journalctl -u meshd",
+	return Fail(check, "see journalctl -u meshd",
 		"a container resolves only the cluster's names, though the name servers %s respond to this machine: %s", phrase.List(t.Servers), t.Tried.Outside)
 }
 
@@ -135,22 +138,23 @@ func (t Trial) egress() Finding {
 	const check = "egress"
 	switch {
 	case len(t.Beyond) == 0 && t.Restricted:
-		return passed(check, "not tested: this machine's gateways and name servers are in restricted ranges")
+		return Pass(check, "not tested: this machine's gateways and name servers are in restricted ranges")
 	case len(t.Beyond) == 0:
-		return passed(check, "not tested: this machine has neither an IPv4 default gateway nor a name server on another machine")
+		return Pass(check, "not tested: this machine has neither an IPv4 default gateway nor a name server on another machine")
 	case t.Tried.Reached.IsValid():
-		return passed(check, "a container reaches %s", t.Tried.Reached)
+		return Pass(check, "a container reaches %s", t.Tried.Reached)
 	case slices.ContainsFunc(t.Own, func(p netip.Prefix) bool { return p.Contains(t.Reached) }):
-		return problem(check, "create the network ingress anew, with a --subnet that none of your networks has",
+		return Fail(check, "create the network ingress anew, with a --subnet that none of your networks has",
 			"a container does not reach %s, which responds to this machine: it lies in the subnet of the container's own address (%s)", t.Reached, phrase.List(t.Own))
 	case t.Reached.IsValid():
-		return problem(check, ruleAdvice(t.Forward, "forwarding from and to containers (interfaces mv*)", "see meshctl net check"),
+		return Fail(check, ruleAdvice(t.Forward, "forwarding from and to containers (interfaces mv*)", "see meshctl net check"),
 			"a container does not reach %s, which responds to this machine: %s", t.Reached, t.Tried.Beyond)
 	case t.NoWay:
-		return problem(check, "correct this machine's routes: ip route; ip neigh", "neither this machine nor a container reaches %s: no route to host", phrase.List(t.Beyond))
+		return Fail(check, "correct this machine's routes: ip route; ip neigh",
+			"neither this machine nor a container reaches %s: no route to host", phrase.List(t.Beyond))
 	}
 	return Finding{
-		Check: check, Level: Unseen, Says: fmt.Sprintf("%s responds to neither a container nor this machine", phrase.List(t.Beyond)),
+		Check: check, Level: Skipped, Says: fmt.Sprintf("%s responds to neither a container nor this machine", phrase.List(t.Beyond)),
 		Advice: "no problem if this machine reaches other outside addresses: these may just not respond",
 	}
 }
@@ -161,12 +165,12 @@ const checkPublished = "published ports"
 func (t Trial) publishedFault() (f Finding, fails bool) {
 	if t.Self.Error != "" && t.SelfAt.IsValid() {
 		advice := ruleAdvice(slices.Concat(t.Input, t.Output), "this machine to reach its own addresses", "see meshctl net check")
-		return problem(checkPublished, advice,
+		return Fail(checkPublished, advice,
 			"this machine does not reach a container at its own address %s: %s", t.SelfAt, t.Self.Error), true
 	}
 	for _, c := range append([]PortCall{{"this machine", t.Self}}, t.Calls...) {
 		if c.LostSYN {
-			return problem(checkPublished, "boot another kernel, or restart meshd with --datapath=bridge",
+			return Fail(checkPublished, "boot another kernel, or restart meshd with --datapath=bridge",
 				"each connection from %s to a container at %s loses its first packet, and takes a second longer", c.By, t.Published), true
 		}
 	}
@@ -188,16 +192,17 @@ func (t Trial) published() Finding {
 	}
 	switch {
 	case !t.Published.IsValid():
-		return passed(check, "not tested: with this meshd --publish-on, they are currently not open on any address of this machine")
+		return Pass(check, "not tested: with this meshd --publish-on, they are currently not open on any address of this machine")
 	case !t.Known:
-		return problem(check, "see journalctl -u meshd, and meshctl net check", "port %d of a container was not published within seconds", t.Published.Port())
+		return Fail(check, "see journalctl -u meshd, and meshctl net check",
+			"port %d of a container was not published within seconds", t.Published.Port())
 	case len(failed) == 0 && len(reached) > 0:
-		return passed(check, "%s reaches a container at %s", strings.Join(reached, ", "), t.Published)
+		return Pass(check, "%s reaches a container at %s", strings.Join(reached, ", "), t.Published)
 	case len(failed) == 0 && !t.Foreign:
-		return passed(check, "this machine reaches a container at its own address %s; no other node could test it", t.Published)
+		return Pass(check, "this machine reaches a container at its own address %s; no other node could test it", t.Published)
 	case len(failed) == 0:
 		says := fmt.Sprintf("this machine does not have the address %s, and no other node could test it", t.Published.Addr())
-		return Finding{Check: check, Level: Unseen, Says: says}
+		return Finding{Check: check, Level: Skipped, Says: says}
 	}
 	says := fmt.Sprintf("a container is not reached at %s by %s", t.Published, strings.Join(failed, "; by "))
 	if !t.Foreign {
@@ -205,9 +210,11 @@ func (t Trial) published() Finding {
 	}
 	const selected = ". If only selected ports should be open, ignore this"
 	if t.Foreign {
-		return problem(check, "correct the advertised address, or let NAT forward the port"+selected, "%s; this machine does not have that address", says)
+		return Fail(check, "correct the advertised address, or let NAT forward the port"+selected,
+			"%s; this machine does not have that address", says)
 	}
-	return problem(check, ruleAdvice(t.Input, "new TCP connections to this machine", "see meshctl net check, and the routes and firewalls between the nodes")+selected, "%s", says)
+	return Fail(check, ruleAdvice(t.Input, "new TCP connections to this machine",
+		"see meshctl net check, and the routes and firewalls between the nodes")+selected, "%s", says)
 }
 
 // devices evaluates the published port on the machine's other devices.
@@ -219,15 +226,15 @@ func (t Trial) devices() (out []Finding) {
 		case d.By == "":
 			untested = append(untested, d.Device)
 		case d.Error == "":
-			out = append(out, passed(check, "%s reaches a container at %s, the address of %s", d.By, d.At, d.Device))
+			out = append(out, Pass(check, "%s reaches a container at %s, the address of %s", d.By, d.At, d.Device))
 		default:
-			out = append(out, problem(check, "see meshctl net check, and journalctl -u meshd",
+			out = append(out, Fail(check, "see meshctl net check, and journalctl -u meshd",
 				"%s reaches this machine's own sockets on %s, but not a container at %s: %s", d.By, d.Device, d.At, d.Error))
 		}
 	}
 	if len(untested) > 0 {
 		out = append(out, Finding{
-			Check: check, Level: Unseen, Says: "not tested on " + some(untested) + ": no other node has connected to this machine there",
+			Check: check, Level: Skipped, Says: "not tested on " + Some(untested) + ": no other node has connected to this machine there",
 			Advice: "if clients come that way, connect from one of them",
 		})
 	}

@@ -39,7 +39,8 @@ func TestTrialFindings(t *testing.T) {
 		{"restricted", "egress", func(t *Trial) { t.Beyond, t.Restricted = nil, true }, OK, "restricted ranges", ""},
 		{"not forwarded", "egress", func(t *Trial) { t.Tried.Reached, t.Tried.Beyond = netip.Addr{}, "no response" }, Problem, "does not reach 192.0.2.1, which responds to this machine", "inet strict through"},
 		{"no route", "egress", func(t *Trial) { t.Tried.Reached, t.Reached, t.NoWay = netip.Addr{}, netip.Addr{}, true }, Problem, "neither this machine nor", "ip route"},
-		{"silence", "egress", func(t *Trial) { t.Tried.Reached, t.Reached = netip.Addr{}, netip.Addr{} }, Unseen, "neither a container nor", "may just not respond"},
+		{"silence", "egress", func(t *Trial) { t.Tried.Reached, t.Reached = netip.Addr{}, netip.Addr{} },
+			Skipped, "neither a container nor", "may just not respond"},
 		{"alone", "published ports", func(t *Trial) { t.Calls = nil }, OK, "no other node could test it", ""},
 		{"alone, and out of reach", "published ports", func(t *Trial) { t.Calls, t.Self.Error = nil, "timeout" },
 			Problem, "this machine does not reach", "inet strict in"},
@@ -47,14 +48,14 @@ func TestTrialFindings(t *testing.T) {
 		{"lost on the way", "published ports", func(t *Trial) { t.Calls[0].Error, t.Input = "timeout", nil }, Problem, "by two: timeout", "no rule that refuses packets was found"},
 		{"address of another machine", "published ports", func(t *Trial) { t.Calls[0].Error, t.Foreign = "timeout", true }, Problem, "does not have that address", "correct the advertised address"},
 		{"alone behind NAT", "published ports", func(t *Trial) { t.Calls, t.Foreign = nil, true },
-			Unseen, "no other node could test it", ""},
+			Skipped, "no other node could test it", ""},
 		{"hidden by the ingress network", "egress", func(t *Trial) {
 			t.Tried.Reached, t.Own = netip.Addr{}, []netip.Prefix{netip.MustParsePrefix("192.0.2.7/24")}
 		}, Problem, "it lies in the subnet", "--subnet"},
 		{"told too late", "published ports", func(t *Trial) { t.Known, t.Calls = false, nil }, Problem, "port 20001 of a container was not published", "net check"},
 		{"published nowhere", "published ports", func(t *Trial) { t.Published, t.Calls = netip.AddrPort{}, nil }, OK, "not tested", ""},
 		{"no container", "containers", func(t *Trial) { *t = Trial{Error: "no space"} }, Problem, "no space", "journalctl -u docker"},
-		{"no engine", "containers", func(t *Trial) { *t = Trial{Error: "refused", Engineless: true} }, Unseen, "does not respond", ""},
+		{"no engine", "containers", func(t *Trial) { *t = Trial{Error: "refused", Engineless: true} }, Skipped, "does not respond", ""},
 	} {
 		trial := successfulTrial()
 		c.harm(&trial)
@@ -74,7 +75,7 @@ func TestTrialFindings(t *testing.T) {
 }
 
 func TestOtherDevices(t *testing.T) {
-	for want, call := range map[Level]PortCall{OK: {By: "two"}, Problem: {"two", CallResult{Error: "refused"}}, Unseen: {}} {
+	for want, call := range map[Level]PortCall{OK: {By: "two"}, Problem: {"two", CallResult{Error: "refused"}}, Skipped: {}} {
 		found := Trial{Devices: []DeviceCall{{Device: "wg0", PortCall: call}}}.devices()
 		if len(found) != 1 || found[0].Level != want || !strings.Contains(found[0].Says, "wg0") {
 			t.Errorf("%+v: found %+v, want %s", call, found, want)

@@ -1,4 +1,7 @@
-// Package manager runs a manager's part of the control plane: the replicated state, the control port and, on the leader, the control loops.
+// Package manager runs the control plane on a manager node.
+//
+// [Open] opens the raft log and the control port, on which the manager serves other managers and the agents of nodes. [Manager.Run] runs
+// all components. While this manager is the leader, it also runs the control loops, such as the scheduler (leader.go).
 package manager
 
 import (
@@ -19,36 +22,25 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/internal/tick"
-	"github.com/meshd/meshd/meshd/api/policies/revocation"
 	"github.com/meshd/meshd/meshd/doctor/linkwatch"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
-	"github.com/meshd/meshd/meshd/notify"
+	"github.com/meshd/meshd/meshd/feature"
+	"github.com/meshd/meshd/meshd/plan/revocation"
 	"github.com/meshd/meshd/meshd/problems/conditions"
-	"github.com/meshd/meshd/meshd/web/secrets"
-	webstorage "github.com/meshd/meshd/meshd/web/storage/server"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/admission/locate"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/fence"
-	"github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/images/credentials"
-	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/journal"
-	"github.com/meshd/meshd/orchestrator/leader/sleep"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/stats"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/restic"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
-	"github.com/meshd/meshd/orchestrator/volumes/operations"
 )
 
 // Manager is one manager's part of the control plane. It implements api.Control.
@@ -58,12 +50,9 @@ import (
 //	             -> dispatcher  the nodes' sessions
 //	             -> fence       leases of fenced tasks
 //	             -> tunnel      calls to the nodes
-//	             -> sleep       requests to wake a service
 //	             -> portcheck   calls of published ports
 //	             -> volumes     which node has which
-//	             -> sources     where nodes get images
-//	             -> web storage certificates for HTTP
-//	             -> notify      which manager reports a lost quorum
+//	             -> features    what each has registered
 //	leader only  -> the control loops (leader.go)
 type Manager struct {
 	*consensus.Node
@@ -73,20 +62,17 @@ type Manager struct {
 	authorizer *admission.Authorizer
 	dispatcher *dispatcher.Dispatcher
 	fence      *fence.Server
-	sleep      *sleep.Server
-	sources    *sources.Server
-	target     *target.Server
 	hub        *tunnel.Hub
-	operations *operations.Server
 	journal    *journal.Journal
 	stats      *stats.Recorder
-	web        *webstorage.Server
-	notifier   *notify.Notifier
 	log        *slog.Logger
-	// nodeID, addr, keeper and version are those of Config.
-	nodeID, addr, version string
-	keeper                *certs.Keeper
-	client                *rpc.Client
+	features   feature.List
+	// added has the loops and parts of the features.
+	added feature.Manager
+	// nodeID, addr and keeper are those of Config.
+	nodeID, addr string
+	keeper       *certs.Keeper
+	client       *rpc.Client
 	// simulated is set if the addresses of nodes are not those of a real network.
 	simulated bool
 	// instance is random. It tells this manager from its clone.
@@ -110,8 +96,7 @@ type Config struct {
 	Client *rpc.Client
 	// Credentials has the credential helpers for registries. It may be nil.
 	Credentials *credentials.Helpers
-	// Restic checks and prunes the backups of volumes.
-	Restic restic.Program
+	Features    feature.List
 	// Version is the version of meshd. Backups contain it.
 	Version string
 	Logger  *slog.Logger
@@ -120,13 +105,11 @@ type Config struct {
 	Network rpc.Network
 	// Raft is for simulations.
 	Raft consensus.Simulation
-	// OpenChannel is for simulations. See notify.Config.
-	OpenChannel func(url string) (notify.Target, error)
 
 	// HostResponds reports whether a machine answers at an address, and DaemonResponds whether a node's meshd does. See liveness.Config.
 	HostResponds   func(context.Context, netip.Addr) bool
 	DaemonResponds func(context.Context, *store.Node) bool
-	// MappedPort is that of locate.Server.
+	// MappedPort is that of admission.Locator.
 	MappedPort func(nodeID string) (port uint16, epoch uint64)
 }
 
@@ -135,8 +118,8 @@ func Open(cfg Config) (*Manager, error) {
 	mgr := &Manager{
 		store:  store.New(),
 		server: rpc.NewServer(rpc.Config{Keeper: cfg.Keeper, Network: cfg.Network, Logger: cfg.Logger}),
-		log:    cfg.Logger,
-		nodeID: cfg.NodeID, addr: cfg.Addr, version: cfg.Version, keeper: cfg.Keeper, simulated: cfg.Network != nil,
+		log:    cfg.Logger, features: cfg.Features,
+		nodeID: cfg.NodeID, addr: cfg.Addr, keeper: cfg.Keeper, simulated: cfg.Network != nil,
 		client: cfg.Client, instance: store.NewID(), broken: make(chan error, 1), replaced: make(chan error, 1),
 	}
 	mgr.journal = journal.New(mgr.store) // before raft restores its log, so that the journal has those changes, too
@@ -177,41 +160,20 @@ func Open(cfg Config) (*Manager, error) {
 		Incoming: mgr.server.Tunnels(), PeerOf: rpc.PeerOf, Logger: cfg.Logger,
 	})
 	mgr.hub.Register(mgr.server)
-	mgr.sleep = sleep.NewServer(sleep.Config{Store: mgr.store, Leader: leader, Nodes: mgr.hub, Log: cfg.Logger})
-	mgr.sleep.Register(mgr.server)
-	mgr.sources = sources.NewServer(sources.Config{
-		Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Nodes: mgr.hub, Log: cfg.Logger,
-	})
-	mgr.sources.Register(mgr.server)
-	mgr.operations = operations.NewServer(operations.Config{
-		Store: mgr.store, Disks: disk.Client{Nodes: mgr.hub}, Leader: leader, Log: cfg.Logger,
-	})
-	mgr.operations.Register(mgr.server)
 	mgr.server.Handle(credentials.Path, cfg.Credentials.Handler(mgr.store), certs.RoleManager, certs.RoleWorker)
-	mgr.target = target.New(target.Config{
-		NodeID: cfg.NodeID, Store: mgr.store, Proposer: raft, Confirm: raft.ConfirmLeader, Call: cfg.Client.Call, Restic: cfg.Restic, Log: cfg.Logger,
-	})
-	target.Register(mgr.server)
-	locate.Server{Store: mgr.store, Identify: cfg.Client.IdentifyNode, MappedPort: cfg.MappedPort}.Register(mgr.server)
+	admission.Locator{Store: mgr.store, Identify: cfg.Client.IdentifyNode, MappedPort: cfg.MappedPort}.Register(mgr.server)
 	portcheck.Register(mgr.server, mgr.store)
 	linkwatch.Register(mgr.server, mgr.store, mgr.hub)
-	secrets.Register(mgr.server, mgr.store)
 	mgr.server.Handle(protocol.PathServers, volumes.Servers(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
-	mgr.server.Handle(project.PathDeployed, deployedHandler(mgr.store, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	inventory := volumes.Inventory(mgr.store, raft, raft.Barrier, mgr.dispatcher.AnnounceStamp)
 	mgr.server.Handle(protocol.PathVolumes, inventory, certs.RoleManager, certs.RoleWorker)
-	mgr.server.Handle(protocol.PathAddresses, floating.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	mgr.server.Handle(conditions.Path, conditions.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
-	mgr.web = webstorage.New(webstorage.Config{
-		Store: mgr.store, Proposer: raft, Leader: leader, Confirm: raft.ConfirmLeader, First: raft.FirstTerm, Logger: cfg.Logger,
-	})
-	mgr.web.Register(mgr.server)
-	mgr.notifier = notify.New(notify.Config{
-		NodeID: cfg.NodeID, Store: mgr.store, Raft: raft, Caller: cfg.Client, Nodes: mgr.hub, Open: cfg.OpenChannel,
-		File: filepath.Join(cfg.RaftDir, "outage.json"), Log: cfg.Logger,
-	})
-	mgr.notifier.Register(mgr.server)
 	mgr.registerMachines()
+	mgr.added = feature.Manager{
+		NodeID: cfg.NodeID, Version: cfg.Version, Dir: cfg.RaftDir, Store: mgr.store, Raft: raft,
+		Server: mgr.server, Client: cfg.Client, Nodes: mgr.hub, Log: cfg.Logger,
+	}
+	cfg.Features.OpenManager(&mgr.added)
 	if err := mgr.server.Listen(cfg.ListenAddr); err != nil {
 		return nil, errors.Join(fmt.Errorf("listen on the control port: %w", err), raft.Close())
 	}
@@ -221,8 +183,8 @@ func Open(cfg Config) (*Manager, error) {
 // Store implements api.Control.
 func (m *Manager) Store() *store.Store { return m.store }
 
-// Vault implements api.Control.
-func (m *Manager) Vault() *target.Server { return m.target }
+// Parts implements api.Control.
+func (m *Manager) Parts() []any { return m.added.Parts }
 
 // Journal implements api.Control.
 func (m *Manager) Journal() *journal.Journal { return m.journal }
@@ -232,20 +194,6 @@ func (m *Manager) ClusterStats() stats.Stats { return m.stats.Stats() }
 
 // Nodes implements api.Control.
 func (m *Manager) Nodes() http.RoundTripper { return m.hub }
-
-// Wake implements api.Control.
-func (m *Manager) Wake(ctx context.Context, serviceID, cause string) error {
-	return m.sleep.Wake(ctx, serviceID, cause)
-}
-
-// WhyAwake implements api.Control.
-func (m *Manager) WhyAwake(ctx context.Context, serviceIDs []string) map[string]string {
-	texts := map[string]string{}
-	for id, why := range m.sleep.WhyAwake(ctx, serviceIDs) {
-		texts[id] = why.String()
-	}
-	return texts
-}
 
 // Bulk returns the listener for bulk connections to the control port.
 func (m *Manager) Bulk() net.Listener { return m.server.Bulk() }
@@ -328,9 +276,10 @@ func (m *Manager) Run(ctx context.Context) error {
 	g.Go(func() error { return m.hub.Run(ctx) })
 	g.Go(func() error { return m.journal.Run(ctx) })
 	g.Go(func() error { return m.stats.Run(ctx) })
-	g.Go(func() error { return m.web.Run(ctx) })
-	g.Go(func() error { return m.notifier.Run(ctx) })
 	g.Go(func() error { return m.lead(ctx) })
+	for _, run := range m.added.Loops {
+		g.Go(func() error { return run(ctx) })
+	}
 	g.Go(func() error { // so that HasCaughtUp does not depend on requests
 		for m.Barrier(ctx) != nil && tick.Sleep(ctx, time.Second) {
 			continue

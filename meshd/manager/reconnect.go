@@ -74,6 +74,7 @@ func (m *Manager) lostNodes() (out []netip.Addr) {
 // ReplacedError is the rpc.ErrClone of the only manager, which has no other way to learn where its cluster is.
 type ReplacedError struct{ By swarm.Peer }
 
+// Error implements error.
 func (e *ReplacedError) Error() string {
 	return fmt.Sprintf("this machine is a copy of node %s, which runs at %s", e.By.NodeID, e.By.Addr)
 }

@@ -47,7 +47,7 @@ func (m *Membership) holdBack(rec node.Record, k *certs.Keeper, vault *certs.Vau
 	c := &cloneError{rec, k, vault, func() { cancel(); holding.Wait() }}
 	m.log.Error("cloned machine held back", "reason", c)
 	m.cfg.Dataplane.Leave()
-	if err := errors.Join(rec.Save(m.cfg.Dir), m.cfg.Floating.Clean(), m.cfg.Witness.Dismiss()); err != nil {
+	if err := errors.Join(rec.Save(m.cfg.Dir), m.cfg.Features.Clean(), m.cfg.Witness.Dismiss()); err != nil {
 		m.log.Error("cannot hold back cloned machine completely", "error", err)
 	}
 	holding.Go(func() {

@@ -71,12 +71,12 @@ func (m *Membership) Leave(ctx context.Context, force bool) error {
 	return nil
 }
 
-// handOver spares the clients of the node's floating addresses a failover.
+// handOver spares the node's clients a failover.
 func handOver(ctx context.Context, n *node.Node) {
 	const limit = 5 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	awaitConnections := n.Floating.HandOver(ctx)
+	awaitConnections := n.Features.HandOver(ctx)
 	awaitConnections()
 }
 
@@ -108,7 +108,7 @@ func (m *Membership) drop(n *node.Node) error {
 func (m *Membership) forget() error {
 	m.setFailure(nil)
 	m.cfg.Firewall.Leave()
-	errs := []error{m.cfg.Floating.Clean(), m.cfg.Witness.Dismiss()}
+	errs := []error{m.cfg.Features.Clean(), m.cfg.Witness.Dismiss()}
 	if m.cfg.Erase != nil {
 		errs = append(errs, m.cfg.Erase())
 	}

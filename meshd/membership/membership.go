@@ -1,18 +1,22 @@
-// Package membership joins and leaves a swarm, and resumes after a restart. It starts a new node when the role or the address has changed.
+// Package membership manages this machine's membership in a swarm. It creates, joins and leaves a swarm, and resumes after a restart of the
+// daemon.
+//
+// While the machine is in a swarm, a [Membership] runs one node.Node. It replaces that node when the role or the address changes.
 //
 //	           Init, Join                 Leave
 //	outside ───────────────► node runs ──────────────────► outside
 //	   │                      │     ▲
-//	   │                      ▼     │ another node, with a new certificate or address
+//	   │                      ▼     │ a new node, with a new certificate or address
 //	   │                 role or address changed
 //	   │
-//	   │ a Record on disk               retry, Unlock
+//	   │ a node.Record on disk          retry, Unlock
 //	   └─────────────► failed or locked ─────────────► node runs
 //
-// One change happens at a time (lock.go).
+// Only one transition runs at a time (lock.go).
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +42,8 @@ import (
 type Config struct {
 	// Config is for the nodes that Membership starts. New sets Moved.
 	node.Config
+	// Current holds the running node, so that other parts can reach it. If it is nil, New creates one.
+	Current *node.Current
 	// EngineSocket is the path of the Docker Engine's unix socket.
 	EngineSocket string
 	// Erase removes what other parts have stored about the swarm, when the node leaves it. It may be nil.
@@ -68,8 +74,7 @@ type Membership struct {
 	// unlocked receives a value when Run has to resume a manager that was locked.
 	unlocked chan struct{}
 
-	mu   sync.Mutex
-	node *node.Node // nil outside of a swarm
+	mu sync.Mutex
 	// failure is the reason why the membership on disk could not be resumed. It is certs.ErrLocked
 	// if the unlock key is needed.
 	failure error
@@ -87,7 +92,7 @@ type Membership struct {
 // New returns a Membership whose nodes end with ctx. Nothing runs before Resume.
 func New(ctx context.Context, cfg Config) *Membership {
 	addrs := make(chan struct{}, 1)
-	cfg.Moved = addrs
+	cfg.Moved, cfg.Current = addrs, cmp.Or(cfg.Current, new(node.Current))
 	return &Membership{
 		cfg: cfg, log: cfg.Logger, ctx: ctx, lock: changeLock{resumed: make(chan struct{})},
 		addrs: addrs, unlocked: make(chan struct{}, 1),
@@ -106,16 +111,13 @@ func (m *Membership) Close() {
 }
 
 // Node returns the node in the current swarm, or nil if this machine is not in a swarm.
-func (m *Membership) Node() *node.Node {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.node
-}
+func (m *Membership) Node() *node.Node { return m.cfg.Current.Node() }
 
 func (m *Membership) setNode(n *node.Node) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.node, m.warnings, m.roleChanged = n, nil, time.Time{}
+	m.warnings, m.roleChanged = nil, time.Time{}
+	m.cfg.Current.Set(n)
 }
 
 // warnFor is how long Status has the warnings of a request to create or join a swarm.
@@ -173,7 +175,7 @@ func (m *Membership) unlockKey() certs.UnlockKey {
 func (m *Membership) state() (*node.Node, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.node, m.failure
+	return m.Node(), m.failure
 }
 
 // AddressesChanged makes the node check whether its address has changed.
@@ -288,7 +290,7 @@ func (m *Membership) ShutDown(ctx context.Context) error {
 		return nil
 	}
 	m.log.Info("machine is shutting down, moving tasks to other nodes")
-	awaitConnections := n.Floating.HandOver(ctx)
+	awaitConnections := n.Features.HandOver(ctx)
 	err := n.Agent.ShutDown(ctx, func(context.Context) { n.Liveness.Leave() })
 	awaitConnections()
 	if err != nil {

@@ -44,16 +44,16 @@ func (m *Membership) replace(old *node.Node, reason error) {
 	if _, err := old.Ended(); !errors.Is(err, agent.ErrRemoved) {
 		return
 	}
-	m.change(old, m.dropFloating)
+	m.change(old, m.cleanFeatures)
 	if old.Manager != nil {
 		m.eraseRaft(old)
 	}
 }
 
-// dropFloating removes the floating addresses of a removed node. No other node takes one while this machine answers for it.
-func (m *Membership) dropFloating(context.Context, *node.Node) {
-	if err := m.cfg.Floating.Clean(); err != nil {
-		m.log.Error("cannot remove floating addresses", "error", err)
+// cleanFeatures cleans up at once on a removed node. For example, no other node takes a floating IP while this machine answers for it.
+func (m *Membership) cleanFeatures(context.Context, *node.Node) {
+	if err := m.cfg.Features.Clean(); err != nil {
+		m.log.Error("cannot clean up after the node was removed", "error", err)
 	}
 }
 

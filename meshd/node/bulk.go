@@ -10,7 +10,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/bulk"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 // portRetry is how often a worker tries to open its control port while another program has it.
@@ -31,9 +30,6 @@ func (n *Node) openBulk(usualPort uint16) {
 		cfg.Manager = func(ctx context.Context) string { return n.Agent.Manager(ctx) }
 	}
 	n.Bulk = bulk.New(cfg)
-	if n.Manager != nil {
-		n.Bulk.Handle(target.Path, n.Manager.Vault())
-	}
 }
 
 // controlAddrs returns where another node's control port may be. Workers do not report theirs, so it assumes the usual one or this node's.

@@ -133,8 +133,9 @@ func (n *Node) notingClones(next http.Handler) http.Handler {
 	})
 }
 
-// Conditions returns what is wrong with the identity and the address of this node, and with the disk of its manager.
+// Conditions returns what is wrong with the identity and the address of this node, with the disk of its manager, and with its features.
 func (n *Node) Conditions(ctx context.Context) (out []store.Condition) {
+	out = n.Features.Conditions(ctx)
 	if instead, lost := n.LostAddress(ctx); lost {
 		out = append(out, store.Condition{Type: store.AddressLost, Name: instead.String()})
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/host/machine"
-	"github.com/meshd/meshd/orchestrator/admission/locate"
+	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/overlay/wireguard"
@@ -39,7 +39,7 @@ func (rec Record) translates(from netip.Addr) bool {
 }
 
 // located returns the record after a manager's reply. That must have the result of a callback if the node's address is translated.
-func (rec Record) located(r locate.Reply) Record {
+func (rec Record) located(r admission.LocateReply) Record {
 	switch translated := rec.translates(r.From); {
 	case !translated && rec.Adopted && r.From != rec.DataAddr && !r.From.IsLoopback(): // the machine is no longer behind NAT
 		rec = rec.adopt(r.From)
@@ -78,10 +78,10 @@ func (rec Record) adopt(a netip.Addr) Record {
 func Locate(ctx context.Context, rec Record, k *certs.Keeper, manager string) (Record, netip.Addr, error) {
 	client := rpc.NewClient(k)
 	defer client.Close()
-	reply, err := locate.Ask(ctx, client, manager, locate.Request{})
+	reply, err := admission.Locate(ctx, client, manager, admission.LocateRequest{})
 	if err == nil && rec.translates(reply.From) {
 		defer serveCallback(ctx, k, rec.ListenAddr)()
-		reply, err = locate.Ask(ctx, client, manager, locate.Request{Callback: rec.AdvertiseAddr})
+		reply, err = admission.Locate(ctx, client, manager, admission.LocateRequest{Callback: rec.AdvertiseAddr})
 	}
 	if err != nil {
 		return rec, reply.From, fmt.Errorf("ask the manager for this node's address: %w", err)
@@ -111,8 +111,8 @@ type location struct {
 	source netip.Addr
 	// next is the record with which the node must restart, or nil.
 	next *Record
-	// mapped has the locate.Reply.MappedPort of the last two epochs, by epoch modulo 2.
-	mapped [2]locate.Reply
+	// mapped has the admission.LocateReply.MappedPort of the last two epochs, by epoch modulo 2.
+	mapped [2]admission.LocateReply
 }
 
 // keepLocated follows the node's public address. It returns ErrMoved if the node must advertise another one.
@@ -133,7 +133,7 @@ func (n *Node) keepLocated(ctx context.Context) error {
 		if rec.NAT == protocol.NATNone && rec.DataDevice != "" && !rec.translates(source) {
 			continue
 		}
-		reply, err := n.askLocation(ctx, locate.Request{})
+		reply, err := n.askLocation(ctx, admission.LocateRequest{})
 		if err != nil {
 			continue
 		}
@@ -142,7 +142,7 @@ func (n *Node) keepLocated(ctx context.Context) error {
 			if reply.From == tested && (rec.NAT != protocol.NATOutbound || time.Since(testedAt) < callbackEvery) {
 				continue
 			}
-			reply, err = n.askLocation(ctx, locate.Request{Callback: rec.AdvertiseAddr})
+			reply, err = n.askLocation(ctx, admission.LocateRequest{Callback: rec.AdvertiseAddr})
 			if err != nil || n.Manager != nil && !reply.AtOwn && !reply.AtSource { // a manager stays where raft has it
 				continue
 			}
@@ -160,13 +160,13 @@ func (n *Node) keepLocated(ctx context.Context) error {
 }
 
 // askLocation asks the manager of the session. A manager asks the others.
-func (n *Node) askLocation(ctx context.Context, r locate.Request) (reply locate.Reply, err error) {
+func (n *Node) askLocation(ctx context.Context, r admission.LocateRequest) (reply admission.LocateReply, err error) {
 	managers := n.others()
 	if n.Manager == nil {
 		managers = slices.DeleteFunc(managers, func(p swarm.Peer) bool { return p.Addr != n.Agent.Session() })
 	}
 	err = tryManagers(ctx, managers, func(addr string) (err error) {
-		reply, err = locate.Ask(ctx, n.Client, addr, r)
+		reply, err = admission.Locate(ctx, n.Client, addr, r)
 		return err
 	})
 	return reply, err
@@ -200,7 +200,7 @@ func (n *Node) noteSource(own protocol.Node) {
 }
 
 // noteMappedPort tells the other nodes which port the router uses, so that those behind other routers can try it.
-func (n *Node) noteMappedPort(r locate.Reply) {
+func (n *Node) noteMappedPort(r admission.LocateReply) {
 	keys, _ := n.cfg.Keys()
 	if slices.ContainsFunc(keys, func(k wireguard.PublicKey) bool { return k.Epoch == r.Epoch && k.Port == r.MappedPort }) {
 		r.MappedPort = 0

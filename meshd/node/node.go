@@ -1,8 +1,11 @@
-// Package node runs this machine as a node of a cluster. Each node has an agent that runs its tasks. A manager also runs its part of the
+// Package node runs this machine as a node of a cluster. Every node has an agent that runs its tasks, and a manager node also runs the
 // control plane.
 //
-// The role and the address of a Node never change. When they should, it ends with ErrRoleChanged or ErrMoved, and package membership starts
-// another one in its place. Containers keep running, and the data plane keeps working.
+// [Open] creates a [Node], and [Node.Start] runs it. A [Record] holds what the node saves on disk about its cluster.
+//
+// The role and the address of a Node never change. When one of them has to change, the Node stops with [ErrRoleChanged] or [ErrMoved], and
+// package membership starts a new one. Containers keep running meanwhile, and the data plane keeps working. Components that outlive a Node
+// find the running one through [Current].
 package node
 
 import (
@@ -24,8 +27,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/dataplane"
-	"github.com/meshd/meshd/meshd/floating"
-	"github.com/meshd/meshd/meshd/floating/handover"
+	"github.com/meshd/meshd/meshd/feature"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/manager"
@@ -37,7 +39,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/transport/bulk"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/restic"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -81,12 +82,12 @@ type Config struct {
 	Firewall  Firewall
 	Guard     agent.Guard
 	Volumes   agent.Volumes
-	Floating  floating.Machine
+	Features  feature.List
 	// Witness keeps the process that speaks for the node while meshd is away. It may be nil.
-	Witness *witness.Keeper
+	Witness *witness.Supervisor
 	// Keys returns this node's WireGuard public keys, and a channel that is closed when they have changed.
 	Keys func() ([]wireguard.PublicKey, <-chan struct{})
-	// ReachesPeer is overlay.Overlay.ReachesPeer, and MappedPort that of locate.Server. Both are optional.
+	// ReachesPeer is overlay.Overlay.ReachesPeer, and MappedPort that of admission.Locator. Both are optional.
 	ReachesPeer func() bool
 	MappedPort  func(nodeID string) (port uint16, epoch uint64)
 	// Direct reports whether this node accepts overlay packets without encapsulation.
@@ -98,8 +99,6 @@ type Config struct {
 	Monitor func(ctx context.Context, n *Node)
 	// Handler serves requests from managers to this node.
 	Handler http.Handler
-	// Peers serves requests for bulk data from other nodes. It is optional.
-	Peers http.Handler
 	// Ports are this node's ports, unless its Record has others. The gossip port is the same on all nodes of a cluster.
 	Ports ports.Ports
 	// Moved receives a value when the machine's addresses may have changed.
@@ -123,7 +122,7 @@ type Config struct {
 //	renewal    the certificate                 Stop
 //	roles      detection of a new role         Stop
 //	liveness   the unreachable nodes           Stop
-//	floating   the floating addresses          Stop
+//	features   their parts of the node         Stop
 //	tunnel     requests from managers          Stop
 //	bulk       transfers between nodes         Stop
 //	port       a worker's control port         Stop
@@ -146,8 +145,8 @@ type Node struct {
 	Manager  *manager.Manager
 	Agent    *agent.Agent
 	Liveness *dataplane.Liveness
-	Floating *floating.Keeper
-	carrier  *handover.Carrier
+	// Features has the parts that features add.
+	Features feature.NodeParts
 	Keeper   *certs.Keeper
 	// Vault holds the key of a manager's data. It is nil on workers.
 	Vault *certs.Vault
@@ -219,14 +218,13 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	}
 	n.openBulk(usualPort)
 	n.tunnel = tunnel.NewNode(tunnel.NodeConfig{Dial: n.Client.DialTunnel, Handler: n.Bulk.Relayed(n.notingClones(cfg.Handler)), Logger: n.log})
-	if cfg.Peers != nil {
-		n.Bulk.Handle("/", cfg.Peers)
-	}
-	n.openFloating()
+	n.openFeatures()
 	n.Agent = agent.New(agent.Config{
 		NodeID: rec.NodeID, DataAddr: rec.DataAddr, Direct: cfg.Direct, Keys: n.encryptionKeys, StateDir: cfg.Dir.Agent(),
-		Managers: n.preferred(), SaveManagers: n.saveManagers, PolicyError: cfg.PolicyError, ProxyBehind: cfg.ProxyBehind, Floating: n.Floating.Statuses,
-		Client: agent.Remote(n.Client), Runner: cfg.Engine, Engine: cfg.Engine, Dataplane: cfg.Dataplane, Guard: cfg.Guard, Volumes: cfg.Volumes, Views: n.learn,
+		Managers: n.preferred(), SaveManagers: n.saveManagers, PolicyError: cfg.PolicyError, ProxyBehind: cfg.ProxyBehind,
+		Reporters: n.Features.Reporters(),
+		Client:    agent.Remote(n.Client), Runner: cfg.Engine, Engine: cfg.Engine,
+		Dataplane: cfg.Dataplane, Guard: cfg.Guard, Volumes: cfg.Volumes, Views: n.learn,
 		Tunnels: n.tunnel.Accept, Trust: func(t protocol.Trust) { replace(n.trust, t) }, Logger: n.log,
 		Resumed: cfg.Resumed, Moved: cfg.NewAddress, Reach: n.reach,
 	})
@@ -244,7 +242,7 @@ func (n *Node) openManager(vault *certs.Vault) (err error) {
 		NodeID: n.record.NodeID, ListenAddr: n.record.ListenAddr, Addr: n.record.AdvertiseAddr.String(), Managers: n.record.Managers,
 		RaftDir: n.cfg.Dir.Raft(), Keeper: n.Keeper, Vault: n.Vault, Client: n.Client, Version: n.cfg.Version, Logger: n.log,
 		HostResponds: liveness.HostProbe(n.cfg.Ports.Gossip), DaemonResponds: n.daemonResponds, Credentials: n.cfg.Credentials,
-		Restic: restic.Program{Dir: n.cfg.Dir.Restic()}, MappedPort: n.cfg.MappedPort,
+		MappedPort: n.cfg.MappedPort, Features: n.cfg.Features,
 	})
 	return err
 }
@@ -271,8 +269,7 @@ func (n *Node) Start(ctx context.Context, ended func(error)) {
 func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 	networks := machine.Networks() // before the first session reports them
 	g, ctx := errgroup.WithContext(ctx)
-	defer n.carrier.Start(ctx)()
-	defer n.Floating.Start(ctx)()
+	defer n.Features.Start(ctx)()
 	if n.Manager != nil {
 		g.Go(func() error { return n.Manager.Run(ctx) })
 		g.Go(func() error { return n.keepRaftAddress(ctx) })
@@ -343,8 +340,7 @@ func (n *Node) Ports() ports.Ports { return n.cfg.Ports }
 func (n *Node) learn(v agent.View) {
 	if len(v.Nodes) > 0 { // otherwise no manager has sent it
 		n.Liveness.Learn(v)
-		n.carrier.SetCluster(v.Nodes, v.Networks)
-		n.Floating.Learn(v)
+		n.Features.Learn(v)
 		tick.Wake(n.admitted)
 	}
 	n.cfg.Firewall.SetNodes(v.Nodes)

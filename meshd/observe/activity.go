@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/observe/connections"
-	"github.com/meshd/meshd/meshd/web/measure"
+	"github.com/meshd/meshd/meshd/routing/measure"
 )
 
 // Activity is what a node is busy with. Who asks twice can compute rates from the counters.
@@ -62,14 +62,12 @@ func (o *Observer) Activity(ctx context.Context) (Activity, error) {
 	if err != nil {
 		return Activity{}, err
 	}
-	clients := clientsOf(o.View(), uses)
+	clients := clientsOf(o.Dataplane.Snapshot(), uses)
 	out := Activity{Load: load, Routes: proxied{o.Proxy}.requests(), Refusals: o.recentRefusals()}
-	if o.Samples != nil && out.Routes != nil { // do not wait twice for a proxy that hangs
-		out.Samples, _ = o.Samples(ctx) // the other figures are useful without them
+	if out.Routes != nil { // do not wait twice for a proxy that hangs
+		out.Samples, _ = o.Proxy.Requests(ctx) // the other figures are useful without them
 	}
-	if o.Responses != nil {
-		out.Samples = append(out.Samples, o.Responses.Samples()...)
-	}
+	out.Samples = append(out.Samples, o.Responses.Samples()...)
 	for _, s := range stats.Services {
 		t := Traffic{Way: fmt.Sprint(s.Key), Service: s.Name, Connections: s.Connections, Clients: clients[s.Key]}
 		for _, b := range s.Backends {

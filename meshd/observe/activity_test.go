@@ -17,9 +17,8 @@ func TestActivity(t *testing.T) {
 		Key: f.flows[0].Key, Service: "web", Protocol: ipvs.TCP, Origin: ebpf.OriginNode, Client: ap("10.0.1.1:4"), To: ap("10.0.1.2:80"), Backend: ap("10.0.1.12:80"),
 		Closing: true, Idle: time.Minute,
 	})
-	o := f.observer(t)
-	o.EngineDirs = func() []string { return []string{"", t.TempDir()} }
-	a, err := o.Activity(t.Context())
+	f.engineDirs = []string{"", t.TempDir()}
+	a, err := f.observer(t).Activity(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

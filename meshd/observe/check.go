@@ -77,7 +77,10 @@ func (o *Observer) compare(ctx context.Context) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	r := Report{Node: v.Self, DataPath: o.DataPath, Hostname: v.node(v.Self).Hostname, Networks: len(v.Networks), Tasks: len(v.Tasks), Differences: append(behind(v), o.unacknowledged(v)...)}
+	r := Report{
+		Node: v.Self, DataPath: o.Kernel.DataPath(), Hostname: v.node(v.Self).Hostname, Networks: len(v.Networks), Tasks: len(v.Tasks),
+		Differences: append(behind(v), o.unacknowledged(v)...),
+	}
 	r.Differences = append(r.Differences, missingInterfaces(v, o.Overlay.Attachments())...)
 	r.Differences = append(r.Differences, tooSmallForIPv6(v, o.Overlay.TunnelLimit())...)
 	r.Differences = append(r.Differences, o.overlapping(v)...)
@@ -90,7 +93,7 @@ func (o *Observer) compare(ctx context.Context) (Report, error) {
 	for _, d := range fromOverlay {
 		r.Differences = append(r.Differences, Difference{Part: "overlay", Kind: d.Kind, What: d.What, Want: d.Want, Have: d.Have})
 	}
-	fromBalancer, err := o.Keeper.Differences(v.Desired.IPVS)
+	fromBalancer, err := o.Reconciler.Differences(v.Desired.IPVS)
 	if err != nil {
 		return r, fmt.Errorf("compare the load balancer: %w", err)
 	}
@@ -108,10 +111,9 @@ func (o *Observer) compare(ctx context.Context) (Report, error) {
 	for addr, err := range o.Resolver.Probe(ctx, probeTime) {
 		r.Differences = append(r.Differences, Difference{Part: "resolver", Kind: "listener", What: "resolver at " + addr.String(), Want: "responds", Have: err.Error()})
 	}
-	if o.UserChains != nil {
-		if r.UserChains, err = o.UserChains(); err != nil {
-			return r, fmt.Errorf("read DOCKER-USER: %w", err)
-		}
+	r.UserChains, err = o.Kernel.UserChains()
+	if err != nil {
+		return r, fmt.Errorf("read DOCKER-USER: %w", err)
 	}
 	r.Ejected = o.ejected(v)
 	slices.SortFunc(r.Differences, func(a, b Difference) int {
@@ -122,10 +124,7 @@ func (o *Observer) compare(ctx context.Context) (Report, error) {
 
 // takenPorts returns the published ports that a process of the node also listens on.
 func (o *Observer) takenPorts(v View) ([]Difference, error) {
-	if o.Sockets == nil {
-		return nil, nil
-	}
-	sockets, err := o.Sockets()
+	sockets, err := o.Kernel.Sockets()
 	if err != nil {
 		return nil, err
 	}
@@ -138,12 +137,9 @@ func (o *Observer) takenPorts(v View) ([]Difference, error) {
 
 // overlapping returns the networks that overlap a route of the node. The node rejects their tasks.
 func (o *Observer) overlapping(v View) []Difference {
-	if o.Overlap == nil {
-		return nil
-	}
 	var out []Difference
 	for _, n := range v.Networks {
-		if err := o.Overlap(n); err != nil {
+		if err := o.Dataplane.Overlap(n); err != nil {
 			out = append(out, Difference{Part: "node", Kind: "route", What: "network " + n.Name, Want: "no other route to its addresses", Have: err.Error()})
 		}
 	}
@@ -172,7 +168,7 @@ func (o *Observer) withoutHandshake(v View) []Difference {
 // ejected returns the tasks that get no new connections from this node.
 func (o *Observer) ejected(v View) []Ejected {
 	var out []Ejected
-	for _, e := range o.Keeper.Ejected() {
+	for _, e := range o.Reconciler.Ejected() {
 		n, _ := v.network(e.Key.VNI)
 		task, _ := v.endpoint(e.Key.VNI, e.Addr)
 		why := fmt.Sprintf("%s %d times in a row", e.Failure, e.Count)

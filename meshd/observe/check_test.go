@@ -70,14 +70,9 @@ func TestCheckReportsANarrowTunnel(t *testing.T) {
 
 // A node rejects tasks of a network that overlaps one of its routes.
 func TestCheckReportsOverlappingRoutes(t *testing.T) {
-	o := twoNodes().observer(t)
-	o.Overlap = func(n protocol.Network) error {
-		if n.Name == "ingress" {
-			return errBroken
-		}
-		return nil
-	}
-	r, err := o.Check(t.Context())
+	f := twoNodes()
+	f.overlaps = map[string]error{"ingress": errBroken}
+	r, err := f.observer(t).Check(t.Context())
 	if err != nil || len(r.Differences) != 1 || r.Differences[0].What != "network ingress" || r.Differences[0].Have != errBroken.Error() {
 		t.Errorf("%+v, %v", r.Differences, err)
 	}

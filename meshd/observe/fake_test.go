@@ -3,9 +3,12 @@ package observe
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -14,10 +17,15 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/internal/conntable"
+	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/observe/connections"
+	"github.com/meshd/meshd/meshd/observe/responses"
+	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/routing/measure"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
@@ -47,7 +55,41 @@ type fakes struct {
 	deaf        map[netip.AddrPort]error
 	view        View
 	member      Member
+	overlaps    map[string]error // by the name of a network
+	inside      netip.Addr
+	engineDirs  []string
+	policy      fakePolicy
+	proxyText   string
+	proxyErr    error
+	onSnapshot  func()
 }
+
+func (f *fakes) Snapshot() View {
+	if f.onSnapshot != nil {
+		f.onSnapshot()
+	}
+	return f.view
+}
+
+func (f *fakes) Overlap(n protocol.Network) error { return f.overlaps[n.Name] }
+func (f *fakes) Inside(addr netip.Addr) bool      { return addr == f.inside }
+
+func (f *fakes) DataPath() string                       { return "" }
+func (f *fakes) MapFills() ([]MapFill, error)           { return []MapFill{{"balancer", "slots", 7, 100}}, nil }
+func (f *fakes) Limits() []overlimit.Status             { return nil }
+func (f *fakes) UserChains() (report.UserChains, error) { return nil, nil }
+func (f *fakes) Sockets() ([]Socket, error)             { return nil, nil }
+
+func (f *fakes) ConnectionTables() (map[string]conntable.Status, error) {
+	return map[string]conntable.Status{"balancer": {Connections: 3, Limit: 1024, Refused: 2}}, nil
+}
+
+func (f *fakes) Metrics(context.Context) ([]byte, error)            { return []byte(f.proxyText), f.proxyErr }
+func (f *fakes) Requests(context.Context) ([]measure.Sample, error) { return nil, f.proxyErr }
+func (f *fakes) Redirects(task string, _ netip.AddrPort) bool       { return task == "t3" }
+
+func (f *fakes) EngineDirs() []string       { return f.engineDirs }
+func (f *fakes) Usage() []recorder.Counters { return nil }
 
 func (f *fakes) Drops() (map[string]uint64, error) { return f.drops, f.dropsErr }
 func (f *fakes) TunnelLimit() int                  { return f.limit }
@@ -185,6 +227,7 @@ func twoNodes() *fakes {
 	desired := plan.Compile(in)
 	f := &fakes{
 		drops: map[string]uint64{"isolated": 2}, paths: map[netip.Addr]overlay.Path{}, resolver: dns.New(dns.Config{}),
+		proxyErr: os.ErrNotExist,
 		view: View{
 			Self: "a", Received: true, Nodes: in.Nodes, Networks: in.Networks, Tasks: in.Tasks, Desired: desired,
 			Held: map[string]uint64{"mesh": 20, "n1": 20, "n2": 20},
@@ -226,14 +269,11 @@ func (f *fakes) observer(t testing.TB) *Observer {
 	t.Helper()
 	o, err := New(Config{
 		Sources: Sources{
-			Overlay: f, Keeper: fakeKeeper{f}, Balancer: fakeBalancer{f}, Resolver: fakeResolver{f.resolver, f},
-			Redirects: func(task string, _ netip.AddrPort) bool { return task == "t3" },
-			View:      func() View { return f.view }, Member: func() Member { return f.member },
-			Tables: func() (map[string]conntable.Status, error) {
-				return map[string]conntable.Status{"balancer": {Connections: 3, Limit: 1024, Refused: 2}}, nil
-			},
-			Peers: func() []report.Peer { return f.links },
-			Maps:  func() ([]MapFill, error) { return []MapFill{{"balancer", "slots", 7, 100}}, nil },
+			Dataplane: f, Kernel: f, Overlay: f, Proxy: f, Tasks: f, Policy: &f.policy,
+			Reconciler: fakeKeeper{f}, Balancer: fakeBalancer{f}, Resolver: fakeResolver{f.resolver, f},
+			Record:    connections.Open(filepath.Join(t.TempDir(), "record"), slog.New(slog.DiscardHandler)),
+			Responses: responses.New(responses.Config{Take: func() ([]ebpf.Responses, error) { return nil, nil }}),
+			Peers:     func() []report.Peer { return f.links }, Member: func() Member { return f.member },
 		},
 		Version: "1.2.3", Clock: func() time.Time { return time.Unix(1000, 0) },
 	})

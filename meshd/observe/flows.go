@@ -24,7 +24,7 @@ func (o *Observer) Flows(_ context.Context, service string, all bool) ([]Flow, e
 	if err != nil {
 		return nil, err
 	}
-	v := o.View()
+	v := o.Dataplane.Snapshot()
 	owners, devices := owners(v), map[netip.Addr]string{}
 	for _, d := range v.Devices {
 		devices[d.Addr] = d.Name

@@ -25,7 +25,7 @@ func (o *Observer) listen(ctx context.Context, addr string) (net.Listener, error
 	if err != nil || !cluster {
 		return l, err
 	}
-	return &insideListener{Listener: l, inside: o.Inside, log: o.log, warn: rate.Sometimes{Interval: time.Minute}}, nil
+	return &insideListener{Listener: l, inside: o.Dataplane.Inside, log: o.log, warn: rate.Sometimes{Interval: time.Minute}}, nil
 }
 
 // insideListener closes connections from outside of the cluster. A container on another node comes from that node's address.

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -13,8 +12,9 @@ import (
 
 // If the listen host is "cluster", machines outside the cluster must get no response.
 func TestMetricsForTheClusterOnly(t *testing.T) {
-	o := twoNodes().observer(t)
-	o.Inside = func(from netip.Addr) bool { return from == at("127.0.0.2") }
+	f := twoNodes()
+	f.inside = at("127.0.0.2")
+	o := f.observer(t)
 	l, err := o.listen(t.Context(), ClusterHost+":0")
 	if err != nil {
 		t.Fatal(err)

@@ -42,10 +42,7 @@ func (o *Observer) load() (l Load, err error) {
 	if total, free := memory.MemTotalBytes, memory.MemAvailableBytes; total != nil && free != nil {
 		l.MemoryTotal, l.MemoryUsed = *total, *total-min(*free, *total)
 	}
-	if o.EngineDirs == nil {
-		return l, nil
-	}
-	for _, dir := range o.EngineDirs() {
+	for _, dir := range o.Tasks.EngineDirs() {
 		var disk unix.Statfs_t
 		err := unix.Statfs(dir, &disk) // meshd may run in a container that does not see the folder
 		if free := disk.Bavail * uint64(disk.Bsize); err == nil && (l.DiskTotal == 0 || free < l.DiskFree) {

@@ -2,7 +2,6 @@ package observe
 
 import (
 	"fmt"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/stats"
 	"github.com/meshd/meshd/orchestrator/stats/histogram"
@@ -43,12 +41,6 @@ func TestMetricsOfTheLeader(t *testing.T) {
 		Tasks:    map[swarm.TaskState]int{swarm.TaskStateRunning: 2, swarm.TaskStatePending: 1},
 		Pending:  1, PendingSince: time.Unix(940, 0),
 		Scheduling: someDurations(time.Second), Start: someDurations(2*time.Second, time.Minute),
-		Addresses: []floating.Summary{{Address: netip.MustParseAddr("192.0.2.10"), State: floating.Unknown, Standby: []string{"a"}, Moves: 3}},
-		Volumes: stats.Volumes{
-			BackedUp: map[string]time.Time{"db": time.Unix(800, 0), "web": {}},
-			Problems: map[[2]string]int{{"web", "backup_failed"}: 2}, Operations: map[[2]string]int{{"move", "copying"}: 1},
-		},
-		Backups: []store.BackupSchedule{{ID: "new", Every: time.Hour}, {ID: "old", Every: time.Minute, Last: store.BackupResult{Written: time.Unix(900, 0)}}},
 	}
 	got := scrape(t, f.observer(t).Metrics())
 	for _, line := range []string{
@@ -59,11 +51,7 @@ func TestMetricsOfTheLeader(t *testing.T) {
 		`meshd_task_scheduling_duration_seconds_bucket{le="1"} 1`, `meshd_task_start_duration_seconds_bucket{le="10"} 1`, `meshd_task_start_duration_seconds_sum 62`,
 		`meshd_service_tasks_wanted{service="web"} 3`, `meshd_service_tasks_running{service="web"} 2`, `meshd_service_task_failures_total{service="web"} 7`,
 		`meshd_service_update{service="web",state="paused"} 1`, `meshd_service_tasks_wanted{service="db"} 0`,
-		`meshd_backup_last_success_timestamp_seconds{schedule="new"} 0`, `meshd_backup_last_success_timestamp_seconds{schedule="old"} 900`,
-		`meshd_backup_interval_seconds{schedule="new"} 3600`, `meshd_raft_commit_duration_seconds_sum 0.02`,
-		`meshd_volume_backup_last_success_timestamp_seconds{service="db"} 800`, `meshd_volume_backup_last_success_timestamp_seconds{service="web"} 0`,
-		`meshd_address_held{address="192.0.2.10"} 0`, `meshd_address_standby_nodes{address="192.0.2.10"} 1`, `meshd_address_moves_total{address="192.0.2.10"} 3`,
-		`meshd_volume_problems{kind="backup_failed",service="web"} 2`, `meshd_volume_operations{action="move",phase="copying"} 1`,
+		`meshd_raft_commit_duration_seconds_sum 0.02`,
 	} {
 		if !strings.Contains(got, line+"\n") {
 			t.Errorf("missing: %s", line)

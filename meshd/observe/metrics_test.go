@@ -214,11 +214,9 @@ func TestScrapesOverTCPAreLimited(t *testing.T) {
 	f := twoNodes()
 	o := f.observer(t)
 	busy, release := make(chan struct{}, maxScrapes), make(chan struct{})
-	view := o.View
-	o.View = func() View {
+	f.onSnapshot = func() {
 		busy <- struct{}{}
 		<-release
-		return view()
 	}
 	srv := o.server()
 	if srv.WriteTimeout <= 0 || srv.ReadTimeout <= 0 || srv.IdleTimeout <= 0 {

@@ -1,14 +1,15 @@
-// Package observe shows the state of a node's data plane: metrics for Prometheus, a comparison of the desired state with
-// the kernel's, the path of a packet step by step, and the connections being balanced.
+// Package observe inspects a node's data plane for monitoring and troubleshooting.
 //
-// It only reads. Each request reads the current state from the parts in sources.go. The desired state comes from the
-// newest view that a manager sent, compiled in the same way as for the kernel. Nothing is collected in the background.
+// Each of these methods of [Observer] serves one API request:
 //
-//	metrics.go   GET /metrics            all metrics, read at each scrape
-//	check.go     GET /mesh/net/check     differences between the desired and the actual state
-//	trace.go     GET /mesh/net/trace     steps of a packet's path
-//	flows.go     GET /mesh/net/flows     connections, with their tasks
-//	activity.go  GET /mesh/net/activity  connections counted by service and client, and the load of the machine
+//	Metrics   GET /metrics            all Prometheus metrics
+//	Check     GET /mesh/net/check     differences between the desired state and the kernel's
+//	Trace     GET /mesh/net/trace     the path of a packet, step by step
+//	Flows     GET /mesh/net/flows     load-balanced connections, with their tasks
+//	Activity  GET /mesh/net/activity  connection counts by service and client, and the machine's load
+//
+// An Observer changes nothing, and collects nothing in the background. Each request reads the current state from the [Sources]. The desired
+// state comes from the newest view that a manager has sent, compiled in the same way as for the kernel.
 package observe
 
 import (
@@ -29,13 +30,17 @@ import (
 	"golang.org/x/net/netutil"
 	"golang.org/x/time/rate"
 
-	"github.com/meshd/meshd/meshd/web/measure"
+	"github.com/meshd/meshd/meshd/observe/metric"
+	"github.com/meshd/meshd/meshd/routing/measure"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Config configures an Observer.
 type Config struct {
 	Sources
+	// Features sends the metrics of features.
+	Features func(metric.Sink, *store.View)
 	// Version is the version of meshd.
 	Version string
 	Logger  *slog.Logger
@@ -46,9 +51,10 @@ type Config struct {
 // Observer reads the state of one node.
 type Observer struct {
 	Sources
-	log     *slog.Logger
-	now     func() time.Time
-	metrics http.Handler
+	features func(metric.Sink, *store.View)
+	log      *slog.Logger
+	now      func() time.Time
+	metrics  http.Handler
 	// limited is metrics for TCP, where anybody may connect.
 	limited http.Handler
 }
@@ -59,7 +65,7 @@ func New(c Config) (*Observer, error) {
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}
-	o := &Observer{Sources: c.Sources, log: c.Logger, now: c.Clock}
+	o := &Observer{Sources: c.Sources, features: c.Features, log: c.Logger, now: c.Clock}
 	registry := prometheus.NewRegistry()
 	for _, collector := range []prometheus.Collector{
 		newCollector(o, c.Version),
@@ -73,10 +79,7 @@ func New(c Config) (*Observer, error) {
 	opts := promhttp.HandlerOpts{
 		ErrorLog: &scrapeLog{log: c.Logger, warn: rate.Sometimes{Interval: time.Minute}}, ErrorHandling: promhttp.ContinueOnError,
 	}
-	all := prometheus.Gatherers{registry, proxied{c.Proxy}}
-	if c.Responses != nil {
-		all = append(all, measure.Gatherer(c.Responses.Collect))
-	}
+	all := prometheus.Gatherers{registry, proxied{c.Proxy}, measure.Gatherer(c.Responses.Collect)}
 	o.metrics = promhttp.HandlerFor(all, opts)
 	opts.MaxRequestsInFlight = maxScrapes
 	o.limited = &sourceQueue{Handler: promhttp.HandlerFor(all, opts)}
@@ -132,7 +135,7 @@ func (o *Observer) server() *http.Server {
 
 // desiredView returns the current view, or an error if no manager has sent one.
 func (o *Observer) desiredView() (View, error) {
-	v := o.View()
+	v := o.Dataplane.Snapshot()
 	switch {
 	case v.Self == "":
 		return v, rpc.Errorf(errdefs.ErrUnavailable, `This node is not part of a swarm. Use "meshctl swarm init" or "meshctl swarm join" first.`)

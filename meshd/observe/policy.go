@@ -6,30 +6,25 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/observe/connections"
+	"github.com/meshd/meshd/meshd/observe/metric"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
-// Enforcer is the part of enforce.Enforcer that an Observer needs.
-type Enforcer interface {
+// Policy is network policy: the rules of enforce.Enforcer, and the names of lookups.Table.
+type Policy interface {
 	// Index returns the state in the kernel. Err returns why that is not the newest one.
 	Index() *policy.Index
 	Err() error
-}
-
-// Lookups is the part of lookups.Table that an Observer needs. client is a container's address on the ingress network.
-type Lookups interface {
+	// Names, Addrs and Allows know the outside names of containers. client is a container's address on the ingress network.
 	Names(w *policy.Workload, addr netip.Addr) []string
 	Addrs(client netip.Addr, name string) []netip.Addr
 	Allows(client netip.Addr, name string) (allowed, limited bool)
 }
 
-// Activity has at most MaxRefusals entries of the record, from the last refusalAge.
+// MaxRefusals is the maximum number of refused connections in an Activity. They are from the last refusalAge.
 const MaxRefusals, refusalAge = 200, 10 * time.Minute
 
 func (o *Observer) recentRefusals() []connections.Entry {
-	if o.Record == nil {
-		return nil
-	}
 	r := o.Record.Denied("")
 	recent := slices.DeleteFunc(r.Entries, func(e connections.Entry) bool { return !e.Refused || r.Now.Sub(e.Last) > refusalAge })
 	return recent[:min(len(recent), MaxRefusals)]
@@ -37,32 +32,29 @@ func (o *Observer) recentRefusals() []connections.Entry {
 
 // unenforced returns a difference if the kernel has not taken the newest rules.
 func (o *Observer) unenforced() []Difference {
-	if o.Enforcer == nil {
-		return nil
-	}
-	if err := o.Enforcer.Err(); err != nil {
+	if err := o.Policy.Err(); err != nil {
 		return []Difference{{Part: "node", Kind: "policy", What: "network policy", Want: "in force", Have: err.Error()}}
 	}
 	return nil
 }
 
 // policyDescs describes the metrics about network policy.
-type policyDescs struct{ denied, lost, failing *metric }
+type policyDescs struct{ denied, lost, failing *metric.Desc }
 
 func newPolicyDescs() policyDescs {
 	return policyDescs{
-		denied: newCounter("policy_denied_total",
+		denied: metric.Counter("policy_denied_total",
 			"Connections and DNS queries that no rule allows. Audited ones have passed.", "from", "to", "verdict"),
-		lost:    newCounter("policy_unrecorded_total", "Refused or audited connections for which the record had no room."),
-		failing: newGauge("policy_failing", "1 if this node cannot apply the newest rules."),
+		lost:    metric.Counter("policy_unrecorded_total", "Refused or audited connections for which the record had no room."),
+		failing: metric.Gauge("policy_failing", "1 if this node cannot apply the newest rules."),
 	}
 }
 
-func (d policyDescs) collect(s sink, o *Observer) {
+func (d policyDescs) collect(s metric.Sink, o *Observer) {
 	counters := o.Record.Counters()
 	for series, n := range counters.Denied {
-		s.count(d.denied, n, series.From, series.To, connections.VerdictText(series.Refused))
+		s.Count(d.denied, n, series.From, series.To, connections.VerdictText(series.Refused))
 	}
-	s.count(d.lost, counters.Lost)
-	s.value(d.failing, boolValue(o.unenforced() != nil))
+	s.Count(d.lost, counters.Lost)
+	s.Value(d.failing, metric.Bool(o.unenforced() != nil))
 }

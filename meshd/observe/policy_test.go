@@ -2,13 +2,10 @@ package observe
 
 import (
 	"fmt"
-	"log/slog"
 	"net/netip"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -51,8 +48,8 @@ func TestTraceNamesTheRule(t *testing.T) {
 	}}
 	f := twoNodes()
 	f.view.Networks[0].Services[0].Policy = web
+	f.policy = p
 	o := f.observer(t)
-	o.Enforcer, o.Lookups = p, p
 	for _, c := range []struct {
 		to, says string
 		reaches  bool
@@ -79,8 +76,9 @@ func TestTraceNamesTheRule(t *testing.T) {
 }
 
 func TestPolicyIsObserved(t *testing.T) {
-	o := twoNodes().observer(t)
-	o.Enforcer, o.Record = fakePolicy{err: errBroken}, connections.Open(filepath.Join(t.TempDir(), "record"), slog.New(slog.DiscardHandler))
+	f := twoNodes()
+	f.policy.err = errBroken
+	o := f.observer(t)
 	o.Record.Lookup(&policy.Workload{Kind: policy.Service, Name: "web"}, "a.example", true)
 	check, _ := o.compare(t.Context())
 	got := fmt.Sprint(scrape(t, o.Metrics()), check, o.recentRefusals())

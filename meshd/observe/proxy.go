@@ -19,21 +19,16 @@ import (
 const proxyTime = 2 * time.Second
 
 // proxied adds the metrics of the node's HTTP proxy, which is a process of its own. It implements prometheus.Gatherer.
-type proxied struct {
-	read func(context.Context) ([]byte, error)
-}
+type proxied struct{ proxy Proxy }
 
 // Gather implements prometheus.Gatherer.
 func (p proxied) Gather() ([]*dto.MetricFamily, error) { return p.gather("") }
 
 // gather returns the metrics whose names begin with prefix. It does not parse the other lines, of which each route has dozens.
 func (p proxied) gather(prefix string) ([]*dto.MetricFamily, error) {
-	if p.read == nil {
-		return nil, nil
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), proxyTime)
 	defer cancel()
-	text, err := p.read(ctx)
+	text, err := p.proxy.Metrics(ctx)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil // no service asks for it
 	}

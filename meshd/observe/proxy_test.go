@@ -11,17 +11,16 @@ import (
 // One scrape has the metrics of the HTTP proxy, too, if there is one.
 func TestMetricsOfTheProxy(t *testing.T) {
 	const line = `meshd_http_requests_total{code="2xx",route="",service="shop"} 7`
-	answer, failure := []byte(nil), os.ErrNotExist
-	sources := twoNodes().observer(t).Sources
-	sources.Proxy = func(context.Context) ([]byte, error) { return answer, failure }
-	o, err := New(Config{Sources: sources, Version: "1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	f := twoNodes()
+	o := f.observer(t)
 	if got := scrape(t, o.Metrics()); strings.Contains(got, "meshd_http") || !strings.Contains(got, "meshd_build_info") {
 		t.Error("without a proxy:", got)
 	}
-	answer, failure = []byte("# HELP meshd_http_requests_total Requests.\n# TYPE meshd_http_requests_total counter\nmeshd_http_requests_total{service=\"shop\",route=\"\",code=\"2xx\"} 7\n"), nil
+	f.proxyErr = nil
+	f.proxyText = `# HELP meshd_http_requests_total Requests.
+# TYPE meshd_http_requests_total counter
+meshd_http_requests_total{service="shop",route="",code="2xx"} 7
+`
 	if got := scrape(t, o.Metrics()); !strings.Contains(got, line) || !strings.Contains(got, "meshd_build_info") {
 		t.Error("with a proxy:", got)
 	}
@@ -43,10 +42,9 @@ meshd_http_retries_total{service="shop",route=""} 100
 		os.ErrNotExist:           {},
 		context.DeadlineExceeded: nil,
 	} {
-		o := twoNodes().observer(t)
-		o.EngineDirs = func() []string { return []string{"", t.TempDir()} }
-		o.Proxy = func(context.Context) ([]byte, error) { return []byte(metrics), failure }
-		if a, err := o.Activity(t.Context()); err != nil || !reflect.DeepEqual(a.Routes, want) {
+		f := twoNodes()
+		f.engineDirs, f.proxyText, f.proxyErr = []string{"", t.TempDir()}, metrics, failure
+		if a, err := f.observer(t).Activity(t.Context()); err != nil || !reflect.DeepEqual(a.Routes, want) {
 			t.Errorf("the proxy returns %v: got %#v, %v, want %#v", failure, a.Routes, err, want)
 		}
 	}

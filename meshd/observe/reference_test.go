@@ -1,4 +1,4 @@
-package observe
+package observe_test
 
 import (
 	"reflect"
@@ -8,6 +8,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/meshd/meshd/meshd"
+	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/observe/metric"
 	"github.com/meshd/meshd/test/support/generated"
 )
 
@@ -21,8 +24,14 @@ func TestReferenceIsCurrent(t *testing.T) {
 		{"Load balancing and floating IPs", "service_ backend_ connection_ address_"},
 		{"Networks, DNS and policy", "network_ dns_ policy_ wireguard_ peers link_ dropped_ over_limit_ repairs_ map_"},
 	}
-	rows := declaredMetrics(reflect.ValueOf(newCollector(nil, "")).Elem())
+	rows := declaredMetrics(reflect.ValueOf(observe.Collector()).Elem())
+	for _, f := range (meshd.Machine{}).Features() {
+		if f.Metrics != nil {
+			rows = append(rows, declaredMetrics(reflect.ValueOf(f.Metrics))...)
+		}
+	}
 	slices.Sort(rows)
+	rows = slices.Compact(rows) // features may share a metric
 	var page strings.Builder
 	for _, topic := range topics {
 		page.WriteString("\n## " + topic.title + "\n\n" + generated.MetricsHeader())
@@ -44,13 +53,13 @@ func TestReferenceIsCurrent(t *testing.T) {
 
 // declaredMetrics returns a table row for each metric in a struct, and in the structs that it contains.
 func declaredMetrics(v reflect.Value) (rows []string) {
-	if v.Type() == reflect.TypeFor[*metric]() {
-		m := (*metric)(v.UnsafePointer()) // Interface refuses unexported fields
+	if v.Type() == reflect.TypeFor[*metric.Desc]() {
+		m := (*metric.Desc)(v.UnsafePointer()) // Interface refuses unexported fields
 		kind := "histogram"
-		if m.kind != prometheus.UntypedValue {
-			kind = strings.ToLower(m.kind.ToDTO().String())
+		if m.Kind != prometheus.UntypedValue {
+			kind = strings.ToLower(m.Kind.ToDTO().String())
 		}
-		return []string{generated.MetricRow(m.name, kind, m.labels, m.help)}
+		return []string{generated.MetricRow(m.Name, kind, m.Labels, m.Help)}
 	}
 	if v.Kind() == reflect.Struct {
 		for _, field := range v.Fields() {

@@ -35,6 +35,7 @@ type Clash struct {
 	Process string
 }
 
+// String names the port, as in "port 80/tcp".
 func (c Clash) String() string {
 	protocol := "tcp"
 	if c.Key.Protocol == ipvs.UDP {

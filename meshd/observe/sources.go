@@ -19,58 +19,78 @@ import (
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web/measure"
+	"github.com/meshd/meshd/meshd/routing/measure"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/stats"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
 )
 
-// Sources are the parts of a node that an Observer reads.
+// Sources are the parts of a node that an Observer reads. All are required.
 type Sources struct {
-	Overlay Overlay
-	// DataPath is the driver that carries packets, and the reason for choosing it.
-	DataPath string
-	Keeper   Keeper
-	Balancer Balancer
-	Resolver Resolver
-	// View returns the newest view from the managers, and how much of it the node has applied.
-	View func() View
-	// Sockets returns the listening sockets of the node's processes. It is optional.
-	Sockets func() ([]Socket, error)
-	// UserChains returns the chains DOCKER-USER that concern published ports. It is optional.
-	UserChains func() (report.UserChains, error)
-	// Peers returns the paths to other nodes. It is optional.
-	Peers func() []report.Peer
-	// Overlap returns an error that names a route of the node that overlaps the network. It is optional.
-	Overlap func(protocol.Network) error
-	// Maps returns how full the kernel maps are that grow with the swarm. It is optional.
-	Maps func() ([]MapFill, error)
-	// Tables returns how full the tables of connections are, by part. It is optional.
-	Tables func() (map[string]conntable.Status, error)
-	// Limits returns the other limits that have taken effect, except for those of the HTTP proxy. It is optional.
-	Limits func() []overlimit.Status
-	// Proxy returns the metrics of the node's HTTP proxy as text, or an error that matches os.ErrNotExist if there is none. It is optional.
-	Proxy func(context.Context) ([]byte, error)
-	// Samples returns the requests that the proxy has seen in the last minute. It is optional.
-	Samples func(context.Context) ([]measure.Sample, error)
-	// Responses has those that the load balancer has seen. It is optional.
+	Dataplane  Dataplane
+	Kernel     Kernel
+	Overlay    Overlay
+	Reconciler Reconciler
+	Balancer   Balancer
+	Resolver   Resolver
+	Policy     Policy
+	Proxy      Proxy
+	Tasks      Tasks
+	// Record has the connections that network policy has refused or audited.
+	Record *connections.Recorder
+	// Responses has the HTTP responses that the load balancer has seen.
 	Responses *responses.Counter
-	// EngineDirs returns the folders with the engine's data and images. It is optional.
-	EngineDirs func() []string
-	// Redirects reports whether a task's connections to a destination go to the HTTP proxy.
-	Redirects func(task string, to netip.AddrPort) bool
-	// Inside reports whether an address is one of this machine, of a node of the cluster, or of a container here. It is only needed for ClusterHost.
-	Inside func(netip.Addr) bool
-	// Usage returns the processor time and memory of the node's tasks. It is optional.
-	Usage func() []recorder.Counters
-	// Enforcer, Lookups and Record belong to network policy. They are optional.
-	Enforcer Enforcer
-	Lookups  Lookups
-	Record   *connections.Recorder
+	// Peers returns the paths to other nodes.
+	Peers func() []report.Peer
 	// Member returns the node's own state in the swarm.
 	Member func() Member
+}
+
+// Dataplane is the part of dataplane.Dataplane that an Observer needs.
+type Dataplane interface {
+	// Snapshot returns the newest view from the managers, and how much of it the node has applied.
+	Snapshot() View
+	// Overlap returns an error that names a route of the node that overlaps the network.
+	Overlap(protocol.Network) error
+	// Inside reports whether an address belongs to this machine, to a node of the cluster, or to a container on this node.
+	Inside(netip.Addr) bool
+}
+
+// Kernel reads the kernel's tables.
+type Kernel interface {
+	// DataPath returns the driver that carries packets, and the reason for choosing it.
+	DataPath() string
+	// MapFills returns how full the kernel maps are that grow with the swarm.
+	MapFills() ([]MapFill, error)
+	// ConnectionTables returns how full the connection tables are, by part.
+	ConnectionTables() (map[string]conntable.Status, error)
+	// Limits returns the other limits that have taken effect, except for those of the HTTP proxy.
+	Limits() []overlimit.Status
+	// UserChains returns the DOCKER-USER chains that concern published ports.
+	UserChains() (report.UserChains, error)
+	// Sockets returns the listening sockets of the node's processes.
+	Sockets() ([]Socket, error)
+}
+
+// Proxy is the node's HTTP proxy.
+type Proxy interface {
+	// Metrics returns its metrics as text, or an error that matches os.ErrNotExist if no proxy runs.
+	Metrics(context.Context) ([]byte, error)
+	// Requests returns the requests that it has seen in the last minute.
+	Requests(context.Context) ([]measure.Sample, error)
+	// Redirects reports whether a task's connections to a destination go to the proxy.
+	Redirects(task string, to netip.AddrPort) bool
+}
+
+// Tasks is the engine with the node's tasks.
+type Tasks interface {
+	// EngineDirs returns the directories with the engine's data and images.
+	EngineDirs() []string
+	// Usage returns the CPU time and memory of the tasks.
+	Usage() []recorder.Counters
 }
 
 // MapFill is the number of entries in a kernel map, and its capacity.
@@ -98,8 +118,8 @@ type Overlay interface {
 	Attachments() []overlay.Attachment
 }
 
-// Keeper is the part of ipvs.Reconciler that an Observer needs.
-type Keeper interface {
+// Reconciler is the part of ipvs.Reconciler that an Observer needs.
+type Reconciler interface {
 	Repairs() map[string]uint64
 	Differences(ipvs.State) ([]ipvs.Difference, error)
 	// Ejected returns the backends that get no new connections for a while because they failed. Ejections returns how
@@ -160,6 +180,8 @@ type Member struct {
 	// Cluster and Problems are only set on the leader, so that a sum over all managers counts nothing twice.
 	Cluster  *stats.Stats
 	Problems report.Problems
+	// Store is also only set on the leader. Features read their metrics from it.
+	Store *store.Store
 }
 
 // network returns the network with a VXLAN network identifier.

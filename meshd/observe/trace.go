@@ -50,12 +50,9 @@ func (o *Observer) Trace(_ context.Context, from, to string) (Trace, error) {
 		return Trace{}, fmt.Errorf("read the overlay's state: %w", err)
 	}
 	t := tracer{o: o, view: v, held: held, paths: paths, from: c, port: port, trace: Trace{From: c.name, To: to}}
-	t.protocol, t.policy = transport, &policy.Index{}
+	t.protocol, t.policy = transport, o.Policy.Index()
 	if port == 0 && transport != policy.ICMP {
 		t.protocol = 0
-	}
-	if o.Enforcer != nil {
-		t.policy = o.Enforcer.Index()
 	}
 	if c.device != nil {
 		t.fromDevice(host)
@@ -197,7 +194,7 @@ func (t *tracer) proxied(vip netip.Addr) {
 	for _, c := range t.view.Desired.Callees {
 		switch declared := c.Protocols[t.port]; {
 		case c.VIP != vip || declared == "" || t.protocol != policy.TCP:
-		case t.o.Redirects(t.from.task, netip.AddrPortFrom(vip, t.port)):
+		case t.o.Proxy.Redirects(t.from.task, netip.AddrPortFrom(vip, t.port)):
 			t.ok("proxy", "mesh.protocol declares %d/%s: this node's HTTP proxy sends each request to a task, from the container's address", t.port, declared)
 		default:
 			t.ok("proxy", "mesh.protocol declares %d/%s, but the HTTP proxy does not get the calls, so connections are balanced; this node's log has the reason", t.port, declared)

@@ -55,7 +55,7 @@ func findContainer(v View, attached []attachment, ref string) (container, error)
 	for _, a := range v.Tasks {
 		name := plan.ContainerName(a)
 		slot, _, _ := strings.Cut(strings.TrimPrefix(name, a.ServiceName+"."), ".")
-		c := container{name: name, task: a.Task.ID, service: a.ServiceName, hasGateway: a.WayOut, stack: a.Service.Labels[store.StackLabel]}
+		c := container{name: name, task: a.Task.ID, service: a.ServiceName, hasGateway: a.HasGateway, stack: a.Service.Labels[store.StackLabel]}
 		if spec := a.Task.Spec.ContainerSpec; spec != nil {
 			c.hosts = spec.Hosts
 		}

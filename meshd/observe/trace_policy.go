@@ -19,7 +19,7 @@ import (
 func (t *tracer) permitted(vni uint32, from, to netip.Addr) bool {
 	source, destination := t.policy.Ends(policy.Connection{VNI: vni, Source: netip.AddrPortFrom(from, 0), Destination: netip.AddrPortFrom(to, 0)})
 	if source.Workload != nil && destination.External {
-		destination.Names = t.o.Lookups.Names(source.Workload, to)
+		destination.Names = t.o.Policy.Names(source.Workload, to)
 	}
 	return t.judge(source, destination, t.port)
 }
@@ -69,12 +69,13 @@ func (t *tracer) resolveByPolicy(host string) (addrs []netip.Addr, handled bool)
 		return nil, false
 	}
 	name := strings.ToLower(strings.TrimSuffix(host, "."))
-	if allowed, limited := t.o.Lookups.Allows(client, name); limited && !allowed {
+	if allowed, limited := t.o.Policy.Allows(client, name); limited && !allowed {
 		t.broken("policy", fmt.Sprintf("if it is an outside name, add it to %s of %s", label.AllowTo, w.Name),
 			"%s is unknown on the networks of %s, and no rule in %s has it: the lookup is refused", host, w.Name, label.AllowTo)
 		return nil, true
 	}
-	if addrs = t.o.Lookups.Addrs(client, name); len(addrs) > 0 {
+	addrs = t.o.Policy.Addrs(client, name)
+	if len(addrs) > 0 {
 		t.ok("name", "%s was %s when the container asked", host, phrase.List(addrs))
 		return addrs[:min(len(addrs), maxTraced)], true
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
 )
@@ -39,7 +39,7 @@ func TestTrace(t *testing.T) {
 		reaches bool
 	}{
 		"declared protocol": {to: "web:80", change: func(f *fakes) {
-			f.view.Desired.Callees = []web.Callee{{VIP: netip.MustParseAddr("10.0.1.2"), Protocols: map[uint16]string{80: "grpc"}}}
+			f.view.Desired.Callees = []routing.Callee{{VIP: netip.MustParseAddr("10.0.1.2"), Protocols: map[uint16]string{80: "grpc"}}}
 		}, want: from + "name network proxy vip endpoint endpoint tunnel mtu", says: "80/grpc: this node's HTTP proxy", reaches: true},
 		"name":                {to: "web:80", want: from + "name network vip endpoint endpoint tunnel mtu", says: "10.0.1.12 (web.2.t2, serving) is on node node2", reaches: true},
 		"tasks":               {to: "tasks.web", want: from + "name network endpoint network endpoint tunnel mtu", says: "tasks.web is 10.0.1.11, 10.0.1.12", reaches: true},

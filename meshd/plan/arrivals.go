@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/policy"
@@ -26,7 +26,7 @@ type Arrival struct {
 func Arrivals(t protocol.Assignment, e protocol.Endpoint) (out []Arrival) {
 	addr, ports := ipv4(e.Addrs), cmp.Or(t.Endpoint, &swarm.EndpointSpec{}).Ports
 	for _, p := range ports {
-		if !t.WayOut { // otherwise the engine publishes it
+		if !t.HasGateway { // otherwise the engine publishes it
 			out = append(out, Arrival{Target: ipvs.Target{Addr: addr, Port: uint16(cmp.Or(p.TargetPort, p.PublishedPort)), Protocol: protocolOf(p)}})
 		}
 	}

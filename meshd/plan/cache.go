@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
 )
@@ -49,7 +49,7 @@ type part struct {
 	routes    route.Memo    // of the mesh network
 	egress    egressTasks   // of the mesh network
 	names     *zoneNames    // nil on the mesh network
-	callees   []web.Callee
+	callees   []routing.Callee
 	hasPolicy bool
 	workloads workloads // nil until a network has a policy
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/policy"
@@ -15,11 +15,13 @@ import (
 // addCallees makes a callee of each virtual IP whose service declares protocols. Its tasks are the load balancer's backends, so requests
 // and connections follow the same rules.
 func (p *part) addCallees() {
-	declared := map[netip.Addr]web.Callee{}
+	declared := map[netip.Addr]routing.Callee{}
 	for _, s := range p.from.Services {
 		if protocols, _ := label.Protocols(s.Labels[label.Protocol]); len(protocols) > 0 { // a stored value may be invalid
 			for _, vip := range s.VIPs {
-				declared[vip] = web.Callee{ID: s.ID, Name: s.Name, VIP: vip, Protocols: protocols, Held: s.Held, Sleep: web.Sleep{Wait: s.Wait, Sleeping: s.Sleeping}}
+				declared[vip] = routing.Callee{
+					ID: s.ID, Name: s.Name, VIP: vip, Protocols: protocols, Held: s.Held, Sleep: routing.Sleep{Wait: s.Wait, Sleeping: s.Sleeping},
+				}
 			}
 		}
 	}
@@ -37,7 +39,7 @@ func (p *part) addCallees() {
 		if !found {
 			continue
 		}
-		c.Ejection, c.Affinity = web.Ejection(s.Ejection), s.Affinity
+		c.Ejection, c.Affinity = routing.Ejection(s.Ejection), s.Affinity
 		for _, b := range s.Backends {
 			c.Tasks = append(c.Tasks, calledTask(s, b, endpoints[b.Addr]))
 		}
@@ -45,14 +47,14 @@ func (p *part) addCallees() {
 	}
 }
 
-func calledTask(s ipvs.Service, b ipvs.Backend, e *protocol.Endpoint) web.CalledTask {
-	return web.CalledTask{Addr: b.Addr, Task: web.Task{
+func calledTask(s ipvs.Service, b ipvs.Backend, e *protocol.Endpoint) routing.CalledTask {
+	return routing.CalledTask{Addr: b.Addr, Task: routing.Task{
 		ID: e.TaskID, Name: e.Name, Draining: b.Draining, Local: b.Local, Weight: max(b.Weight, 1), Distant: b.Distant || s.PreferLocal && !b.Local,
 	}}
 }
 
 // assembleCalls returns the callees of all networks, and the tasks of this node that may call one. They have no namespaces yet.
-func (c *Compiler) assembleCalls(in Input) (callees []web.Callee, callers []web.Caller) {
+func (c *Compiler) assembleCalls(in Input) (callees []routing.Callee, callers []routing.Caller) {
 	for _, n := range in.Networks {
 		callees = append(callees, c.parts[n.ID].callees...)
 	}
@@ -61,7 +63,9 @@ func (c *Compiler) assembleCalls(in Input) (callees []web.Callee, callers []web.
 	}
 	for _, a := range in.Tasks {
 		if calls := c.callsOf(a); len(calls) > 0 {
-			callers = append(callers, web.Caller{Task: a.Task.ID, Service: a.Task.ServiceID, Name: cmp.Or(a.ServiceName, a.Task.Name), Calls: calls})
+			callers = append(callers, routing.Caller{
+				Task: a.Task.ID, Service: a.Task.ServiceID, Name: cmp.Or(a.ServiceName, a.Task.Name), Calls: calls,
+			})
 		}
 	}
 	return callees, callers

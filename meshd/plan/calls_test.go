@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -19,11 +19,12 @@ func TestCallees(t *testing.T) {
 	s := &in.Networks[1].Services[0]
 	s.Labels = map[string]string{label.Protocol: "80/http", label.Locality: "node", label.Affinity: "1m", label.Weight: "node.hostname:*=3"}
 	s.Held, in.Dead = true, map[string]bool{"b": true}
-	want := []web.Callee{{
-		ID: "s1", Name: "web", VIP: s.VIPs[0], Protocols: map[uint16]string{80: "http"}, Ejection: web.Ejection(defaultEjection()), Affinity: time.Minute, Held: true,
-		Tasks: []web.CalledTask{
-			{Addr: addr("10.0.1.11"), Task: web.Task{ID: "t1", Name: "web.1.t1", Weight: 3, Local: true}},
-			{Addr: addr("10.0.1.12"), Task: web.Task{ID: "t2", Name: "web.2.t2", Weight: 3, Draining: true, Distant: true}},
+	want := []routing.Callee{{
+		ID: "s1", Name: "web", VIP: s.VIPs[0], Protocols: map[uint16]string{80: "http"},
+		Ejection: routing.Ejection(defaultEjection()), Affinity: time.Minute, Held: true,
+		Tasks: []routing.CalledTask{
+			{Addr: addr("10.0.1.11"), Task: routing.Task{ID: "t1", Name: "web.1.t1", Weight: 3, Local: true}},
+			{Addr: addr("10.0.1.12"), Task: routing.Task{ID: "t2", Name: "web.2.t2", Weight: 3, Draining: true, Distant: true}},
 		},
 	}}
 	out := Compile(in)

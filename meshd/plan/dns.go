@@ -61,7 +61,7 @@ func containerPrefix(id string) string {
 // its packets that leave by the mesh network; see overlay.State.Isolated.
 func isolated(a protocol.Assignment, networks []protocol.Network) bool {
 	internal := false
-	if a.WayOut || a.OnBridge() {
+	if a.HasGateway || a.OnBridge() {
 		return false
 	}
 	for _, at := range a.Task.NetworksAttachments {

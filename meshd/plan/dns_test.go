@@ -325,7 +325,7 @@ func TestIsolatedClients(t *testing.T) {
 		if got := slices.Contains(out.Overlay.Isolated, "t1"); got != c.want {
 			t.Errorf("%s: isolated for the overlay %v, want %v", name, got, c.want)
 		}
-		in.Tasks[0].WayOut = true
+		in.Tasks[0].HasGateway = true
 		if out := Compile(in); out.DNS.Clients[addr("10.255.0.11")].Isolated || len(out.Overlay.Isolated) != 0 || len(out.Overlay.WaysOut) != 1 {
 			t.Errorf("%s: isolated although a network of the engine has a route out", name)
 		}

@@ -28,7 +28,7 @@ func TestEgress(t *testing.T) {
 		mesh := &in.Networks[0]
 		in.Nodes[1].Hostname, in.Holders = "edge", map[netip.Addr]string{addr("192.0.2.10"): c.holder}
 		in.Settings.Floating = []floating.Address{
-			{Addr: addr("192.0.2.10"), Last: floating.Claim{Node: "b"}}, {Addr: addr("192.0.2.11"), Candidates: []string{"a"}},
+			{Addr: addr("192.0.2.10"), Last: floating.Ownership{Node: "b"}}, {Addr: addr("192.0.2.11"), Candidates: []string{"a"}},
 		}
 		mesh.Endpoints[0].Addrs = append(mesh.Endpoints[0].Addrs, addr("fd00::11"))
 		for i := range mesh.Endpoints {

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/dns"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -197,12 +197,12 @@ func WildcardPort(address string) uint16 {
 	return uint16(port)
 }
 
-func isPrivate(s web.Service) bool {
+func isPrivate(s routing.Service) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(s.Addresses)), publish.ToDevices)
 }
 
 // usersOf returns the addresses of the devices that reach a service.
-func (g gateway) usersOf(s web.Service) (out []netip.Addr) {
+func (g gateway) usersOf(s routing.Service) (out []netip.Addr) {
 	var networks []string
 	for id := range g.on {
 		if p := g.parts[id]; p.names.shares[s.ID] != nil {

@@ -1,6 +1,10 @@
-// Package plan computes the desired state of the data plane. One pure function maps the state of the networks, this
-// node's tasks and the liveness of nodes to the desired states of overlay, dns and ipvs. All three have the same
-// input, so a name, a virtual IP and a route never disagree.
+// Package plan computes the desired state of a node's data plane from the cluster's state.
+//
+// [Compile] is a pure function. Its [Input] includes the state of the networks, this node's tasks and the liveness of nodes. Its [Output]
+// has the desired state of the overlay, DNS, the load balancer, network policy and the HTTP proxy. All of these come from the same input,
+// so a DNS name, a virtual IP and a route never disagree.
+//
+// A [Compiler] returns the same result, but caches it for each network. Package dataplane applies the result.
 package plan
 
 import (
@@ -10,8 +14,8 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
@@ -77,15 +81,15 @@ type Output struct {
 	Holds     []Hold
 	Primaries []Primary
 	// Web are the services that the node's HTTP proxy serves by host name. Forwards are the ports by which it reaches their tasks.
-	Web      []web.Service
+	Web      []routing.Service
 	Forwards map[string]uint16
 	// Callees and Callers are the ends of the calls that pass the proxy.
-	Callees []web.Callee
-	Callers []web.Caller
+	Callees []routing.Callee
+	Callers []routing.Caller
 	// ACME is the authority for their certificates, and Proxies are the networks of proxies in front of the nodes.
-	ACME    web.ACME
+	ACME    routing.ACME
 	Proxies []netip.Prefix
-	// ClosedByDefault is that of web.State.
+	// ClosedByDefault is that of routing.State.
 	ClosedByDefault bool
 	// SecretsChanged changes when a secret gets other data.
 	SecretsChanged string
@@ -118,7 +122,7 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 		if all := parts[n.ID].served; len(all) > 0 {
 			var balanced []ipvs.Service
 			account := in.Settings.ACME
-			out.ACME = web.ACME{Directory: account.Directory, Email: account.Email, Roots: []byte(account.Roots), Binding: account.Binding}
+			out.ACME = routing.ACME{Directory: account.Directory, Email: account.Email, Roots: []byte(account.Roots), Binding: account.Binding}
 			out.Proxies, _ = route.ParseNetworks(in.Settings.Proxies) // managers have checked them
 			out.SecretsChanged = in.Settings.SecretsChanged
 			out.Forwards = assignForwards(all, in.Forwards)
@@ -140,7 +144,7 @@ func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) ov
 		KeyEpoch: in.Encryption.Epoch, Peers: peers(in, nodes),
 	}
 	for _, a := range in.Tasks {
-		if a.WayOut {
+		if a.HasGateway {
 			s.WaysOut = append(s.WaysOut, a.Task.ID)
 		}
 		if isolated(a, in.Networks) {

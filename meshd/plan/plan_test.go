@@ -247,7 +247,7 @@ func TestHostModePorts(t *testing.T) {
 	if got := Compile(in).IPVS.Services[0].Backends; len(got) != 0 {
 		t.Errorf("a starting task gets connections: %+v", got)
 	}
-	in.Tasks[0].WayOut = true
+	in.Tasks[0].HasGateway = true
 	if got := Compile(in).IPVS.Services; len(got) != 1 {
 		t.Errorf("with the default route in a network of the engine: %+v, want the virtual IP only", got)
 	}

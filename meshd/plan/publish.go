@@ -182,7 +182,7 @@ func hostModeServices(in Input, n protocol.Network, nodes map[string]node) []ipv
 	at, primaries := map[ipvs.Key]int{}, primaryTasks(n)
 	for _, t := range in.Tasks {
 		e, ok := endpoints[t.Task.ID]
-		if !ok || t.Endpoint == nil || t.WayOut { // the engine publishes ports of tasks that have their default route there
+		if !ok || t.Endpoint == nil || t.HasGateway { // the engine publishes ports of tasks that have their default route there
 			continue
 		}
 		alone := protocol.Network{Services: []protocol.Service{{ID: e.ServiceID, Labels: t.Service.Labels}}, Endpoints: []protocol.Endpoint{e}}

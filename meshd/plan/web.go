@@ -12,8 +12,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -34,13 +34,13 @@ const (
 
 // served is a service that is routed by host name, before port forwards are assigned to its tasks.
 type served struct {
-	service web.Service
+	service routing.Service
 	routed  []uint16 // cached route.Ports of its labels, which takes milliseconds with many host names
 	tasks   []servedTask
 }
 
 type servedTask struct {
-	task  web.Task
+	task  routing.Task
 	addr  netip.Addr
 	ports []uint16
 }
@@ -72,7 +72,7 @@ func servedByHost(in local, n protocol.Network, nodes map[string]node, routes *r
 		}
 		s := services[e.ServiceID]
 		w, _ := weightsOf(s.Labels) // managers of another version may have accepted invalid labels
-		t := servedTask{addr: addr, ports: httpPorts(out[i].routed, s.Ports, e.Exposed), task: web.Task{
+		t := servedTask{addr: addr, ports: httpPorts(out[i].routed, s.Ports, e.Exposed), task: routing.Task{
 			ID: e.TaskID, Name: e.Name, Local: e.NodeID == in.Self, Port: DefaultPort(s.Ports, e.Exposed), Weight: w.on(on),
 			Distant: distant(s.Labels, nodes[in.Self], on),
 		}}
@@ -96,8 +96,10 @@ func refusesProxy(p policy.Policy, port uint16) bool {
 }
 
 // webService returns a service for the proxy, without its tasks.
-func webService(in local, s protocol.Service) web.Service {
-	out := web.Service{ID: s.ID, Name: s.Name, Stack: s.Labels[store.StackLabel], Labels: HTTPLabels(s.Labels), Created: s.Created, Held: s.Held}
+func webService(in local, s protocol.Service) routing.Service {
+	out := routing.Service{
+		ID: s.ID, Name: s.Name, Stack: s.Labels[store.StackLabel], Labels: HTTPLabels(s.Labels), Created: s.Created, Held: s.Held,
+	}
 	out.Wait, out.Sleeping, out.OwnAuth, out.FullName = s.Wait, s.Sleeping, s.OwnAuth, s.FullName
 	out.NoPrimary, out.KnownSettings = s.OnlyPrimary && s.Primary == "", s.KnownSettings
 	for l, list := range out.Labels {
@@ -209,7 +211,9 @@ func freeForward(key string, taken map[uint16]bool) uint16 {
 }
 
 // assembleWeb returns the services for the node's proxy, and the load balancer entries that implement their port forwards.
-func assembleWeb(all []served, forwards map[string]uint16, mesh uint32, own netip.Addr) (services []web.Service, balanced []ipvs.Service) {
+func assembleWeb(
+	all []served, forwards map[string]uint16, mesh uint32, own netip.Addr,
+) (services []routing.Service, balanced []ipvs.Service) {
 	for _, s := range all {
 		out := s.service
 		for _, t := range s.tasks {

@@ -13,8 +13,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -52,10 +52,10 @@ func TestTasksServedByHost(t *testing.T) {
 	forward := func(task string, port string) netip.AddrPort {
 		return netip.AddrPortFrom(own, out.Forwards[task+"/"+port])
 	}
-	want := []web.Service{{
+	want := []routing.Service{{
 		ID: "s1", Name: "web", Created: time.Unix(7, 0),
 		Labels: map[string]string{"mesh.http.host": "shop.example.com", "mesh.http.api.host": "api.example.com", "mesh.http.api.port": "9000"},
-		Tasks: []web.Task{
+		Tasks: []routing.Task{
 			{ID: "t1", Name: "web.1.t1", Local: true, Weight: 1, Port: 8000, Forwards: map[uint16]netip.AddrPort{8000: forward("t1", "8000"), 9000: forward("t1", "9000")}},
 			{ID: "t2", Name: "web.2.t2", Weight: 1, Port: 8000, Forwards: map[uint16]netip.AddrPort{8000: forward("t2", "8000"), 9000: forward("t2", "9000")}},
 		},

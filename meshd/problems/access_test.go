@@ -1,4 +1,4 @@
-package problems
+package problems_test
 
 import (
 	"context"
@@ -7,8 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/meshd/problems/judge"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/features/policy"
+	"github.com/meshd/meshd/meshd/features/policy/policyapi"
+	"github.com/meshd/meshd/meshd/problems"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -18,23 +21,25 @@ func TestChangesThatAreNotInForce(t *testing.T) {
 		var calls atomic.Int32
 		var reason atomic.Value
 		reason.Store("")
-		missing := func() []report.MissingNode {
+		missing := func() []policyapi.MissingNode {
 			if calls.Add(1); reason.Load() == "" {
 				return nil
 			}
-			return []report.MissingNode{{ID: "n2", Hostname: "n2", Reason: reason.Load().(string)}}
+			return []policyapi.MissingNode{{ID: "n2", Hostname: "n2", Reason: reason.Load().(string)}}
 		}
-		judges := append(judge.All(),
-			judge.Policy(r.store, func(context.Context) (report.Policy, error) { return report.Policy{Missing: missing()}, nil }),
-			judge.Revocations(r.store, func(context.Context) (out []report.LateNode, _ error) {
+		judges := append(apitest.Checks(),
+			policy.RulesCheck(func(context.Context, member.Control) (policyapi.Policy, error) {
+				return policyapi.Policy{Missing: missing()}, nil
+			}),
+			policy.RevocationsCheck(func(context.Context, member.Control) (out []policyapi.LateNode, _ error) {
 				for _, n := range missing() {
-					out = append(out, report.LateNode{MissingNode: n, Changes: []string{"service/web"}, Age: time.Minute})
+					out = append(out, policyapi.LateNode{MissingNode: n, Changes: []string{"service/web"}, Age: time.Minute})
 				}
 				return out, nil
 			}))
 		r.stop()
 		r.stop = func() {} // this loop ends with the test
-		go NewLoop(r.store, r.store.Local(), judges, slog.New(slog.DiscardHandler)).Run(r.Context())
+		go problems.NewLoop(r.store, r.store.Local(), storeOnly{store: r.store}, judges, slog.New(slog.DiscardHandler)).Run(r.Context())
 		restsWith := func(patterns ...string) {
 			r.Helper()
 			r.after(time.Minute, patterns...)
@@ -61,3 +66,11 @@ func TestChangesThatAreNotInForce(t *testing.T) {
 		restsWith()
 	})
 }
+
+// storeOnly is a control plane of which only the store works.
+type storeOnly struct {
+	member.Control
+	store *store.Store
+}
+
+func (s storeOnly) Store() *store.Store { return s.store }

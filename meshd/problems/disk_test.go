@@ -1,4 +1,4 @@
-package problems
+package problems_test
 
 import (
 	"strings"

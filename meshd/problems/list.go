@@ -7,8 +7,8 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/meshd/meshd/meshd/check"
 	"github.com/meshd/meshd/meshd/problems/catalog"
-	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -24,11 +24,11 @@ const (
 
 // fold turns findings into problems: those that have a cause become its effects. due reports whether a finding has lasted long enough
 // to be listed, and may set its beginning. It also sees those that are hidden behind a cause.
-func fold(v *store.View, findings []judge.Finding, due func(f *judge.Finding, hidden bool) bool) []*store.Problem {
-	slices.SortFunc(findings, func(a, b judge.Finding) int {
+func fold(v *store.View, findings []check.Finding, due func(f *check.Finding, hidden bool) bool) []*store.Problem {
+	slices.SortFunc(findings, func(a, b check.Finding) int {
 		return cmp.Or(b.Severity.Rank()-a.Severity.Rank(), cmp.Compare(a.Subject.Name, b.Subject.Name), cmp.Compare(a.ID, b.ID), cmp.Compare(a.Cause, b.Cause))
 	})
-	byID := map[string]*judge.Finding{}
+	byID := map[string]*check.Finding{}
 	for i, f := range slices.Backward(findings) {
 		byID[f.ID] = &findings[i]
 	}
@@ -37,7 +37,7 @@ func fold(v *store.View, findings []judge.Finding, due func(f *judge.Finding, hi
 	for i := range findings {
 		f := &findings[i]
 		if byID[f.ID] != f {
-			continue // another judge sees the same problem as more urgent
+			continue // another check sees the same problem as more urgent
 		}
 		switch root := rootCause(v, byID, f); {
 		case !due(f, root != f):
@@ -59,7 +59,7 @@ func fold(v *store.View, findings []judge.Finding, due func(f *judge.Finding, hi
 
 // rootCause follows the causes of a finding, and returns the last. A problem that is listed already was there before any cause that
 // appears now. It stays, because its removal would count as an all-clear.
-func rootCause(v *store.View, byID map[string]*judge.Finding, f *judge.Finding) *judge.Finding {
+func rootCause(v *store.View, byID map[string]*check.Finding, f *check.Finding) *check.Finding {
 	const maxChain = 8
 	at := f
 	for range maxChain {
@@ -74,7 +74,7 @@ func rootCause(v *store.View, byID map[string]*judge.Finding, f *judge.Finding) 
 
 // mayHide reports whether a finding may become an effect of a cause, which may be nil. The operators of a stack can silence its problems,
 // so these hide nothing outside of it.
-func mayHide(cause, f *judge.Finding) bool {
+func mayHide(cause, f *check.Finding) bool {
 	return cause != nil && cause.Severity != store.SeverityNote && (cause.Subject.Stack == "" || cause.Subject.Stack == f.Subject.Stack)
 }
 
@@ -101,7 +101,7 @@ func bounded(v *store.View, list []*store.Problem) (out []*store.Problem) {
 	for g, more := range count {
 		if more > 0 {
 			out = append(out, &store.Problem{
-				ID: judge.ID(store.KindCluster, store.ClusterID, g.check, "more "+string(g.severity)), Subject: judge.OfCluster(),
+				ID: check.ID(store.KindCluster, store.ClusterID, g.check, "more "+string(g.severity)), Subject: check.OfCluster(),
 				Check: g.check, Reason: catalog.TooMany, Severity: g.severity,
 				Cause: fmt.Sprintf("the check %q has found %d more problems than the list holds", g.check, more), Advice: "solve those that are listed, and the others will appear",
 			})

@@ -6,21 +6,23 @@ import (
 	"log/slog"
 	"maps"
 	"reflect"
+	"slices"
 	"time"
 
-	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/check"
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 const (
-	// After a round, the loop rests for idleShare times as long as the judges took, within these limits.
+	// After a round, the loop rests for idleShare times as long as the checks took, within these limits.
 	minRest, maxRest = 500 * time.Millisecond, 10 * time.Second
 	idleShare        = 100
 	// settle is the time between a change and its round, in which the leader's other loops react. A state that lasts for a moment could
 	// otherwise close a problem, or list an effect before its cause.
 	settle = 250 * time.Millisecond
-	// askTimeout limits a judge that calls others, and askRetry is the pause after its failure.
+	// askTimeout limits a check that calls others, and askRetry is the pause after its failure.
 	askTimeout, askRetry = 3 * time.Second, 10 * time.Second
 	// takeover is how long a new leader closes none of the problems that it has inherited. Nodes have yet to report to it.
 	takeover = 15 * time.Second
@@ -28,9 +30,9 @@ const (
 	recovery = 40 * time.Second
 )
 
-// scope is one key of one judge.
+// scope is one key of one check.
 type scope struct {
-	judge int
+	check int
 	key   string
 }
 
@@ -40,16 +42,17 @@ type sighting struct {
 	hidden       bool
 }
 
-// Loop keeps the stored list up to date. It runs on the leader, and only judges what has changed. In a healthy, idle cluster it sleeps.
+// Loop keeps the stored list up to date. It runs on the leader, and only checks what has changed. In a healthy, idle cluster it sleeps.
 type Loop struct {
 	store    *store.Store
 	proposer store.Proposer
+	manager  member.Control
 	log      *slog.Logger
-	judges   []judge.Judge
-	touch    []func(key string) // for each judge
+	checks   []check.Check
+	touch    []func(key string) // for each check
 
 	due      map[scope]time.Time // when a scope has to be judged; zero means at once
-	findings map[scope][]judge.Finding
+	findings map[scope][]check.Finding
 	seen     map[string]sighting // by the ID of the problem
 	began    time.Time
 
@@ -58,13 +61,14 @@ type Loop struct {
 	wake, rested time.Time
 }
 
-// NewLoop returns a Loop for one term as leader.
-func NewLoop(s *store.Store, p store.Proposer, judges []judge.Judge, log *slog.Logger) *Loop {
+// NewLoop returns a Loop for one term as leader. Only checks with Ask need m.
+func NewLoop(s *store.Store, p store.Proposer, m member.Control, checks []check.Check, log *slog.Logger) *Loop {
+	checks = slices.DeleteFunc(slices.Clone(checks), func(c check.Check) bool { return c.Observe == nil })
 	l := &Loop{
-		store: s, proposer: p, judges: judges, log: log.With("loop", "problems"), began: time.Now(),
-		due: map[scope]time.Time{}, findings: map[scope][]judge.Finding{},
+		store: s, proposer: p, manager: m, checks: checks, log: log.With("loop", "problems"), began: time.Now(),
+		due: map[scope]time.Time{}, findings: map[scope][]check.Finding{},
 	}
-	for i := range judges {
+	for i := range checks {
 		l.touch = append(l.touch, func(key string) {
 			l.due[scope{i, key}] = time.Time{}
 			l.noteChange()
@@ -79,14 +83,14 @@ func (l *Loop) Run(ctx context.Context) error { return control.Run(ctx, l.store,
 // Reset implements control.Loop.
 func (l *Loop) Reset(v *store.View) {
 	l.touchFindings()
-	for i, j := range l.judges {
+	for i, j := range l.checks {
 		for _, key := range allKeys(j, v) {
 			l.touch[i](key)
 		}
 	}
 }
 
-func allKeys(j judge.Judge, v *store.View) []string {
+func allKeys(j check.Check, v *store.View) []string {
 	if j.Keys == nil {
 		return []string{""}
 	}
@@ -120,7 +124,7 @@ func (l *Loop) Observe(e store.Event) {
 			l.touchFindings()
 		}
 	}
-	for i, j := range l.judges {
+	for i, j := range l.checks {
 		j.Observe(e, l.touch[i])
 	}
 }
@@ -138,13 +142,13 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 	l.wake = time.Time{}
 	for s, at := range l.due {
 		if !now.Before(at) {
-			busy += l.judge(ctx, s)
+			busy += l.run(ctx, s)
 		}
 		l.wake = control.Earlier(l.wake, l.due[s])
 	}
 	l.rested = time.Now().Add(min(max(idleShare*busy, minRest), maxRest))
 	err := store.Transact(ctx, l.store, l.proposer, func(tx *store.Tx) error {
-		c := &judge.Case{View: tx.View, Now: time.Now(), Again: l.wake}
+		c := &check.Case{View: tx.View, Now: time.Now(), Again: l.wake}
 		l.write(tx, c, l.list(c))
 		l.wake = c.Again
 		return nil
@@ -153,10 +157,10 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 	return l.wake, err
 }
 
-// judge judges one scope, and returns how long that has locked the store.
-func (l *Loop) judge(ctx context.Context, s scope) (busy time.Duration) {
-	c := judge.Case{Now: time.Now()}
-	if j := l.judges[s.judge]; j.Ask == nil {
+// run runs the check of one scope, and returns how long that has locked the store.
+func (l *Loop) run(ctx context.Context, s scope) (busy time.Duration) {
+	c := check.Case{Now: time.Now()}
+	if j := l.checks[s.check]; j.Ask == nil {
 		l.store.View(func(v *store.View) {
 			c.View, c.Now = v, time.Now()
 			j.Find(&c, s.key)
@@ -165,8 +169,8 @@ func (l *Loop) judge(ctx context.Context, s scope) (busy time.Duration) {
 	} else {
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
-		if err := j.Ask(ctx, &c); err != nil {
-			l.log.Debug("judge failed, will retry", "error", err)
+		if err := j.Ask(ctx, &c, l.manager); err != nil {
+			l.log.Debug("check failed, will retry", "error", err)
 			c.Findings, c.Again = l.findings[s], c.Now.Add(askRetry)
 		}
 	}
@@ -180,14 +184,14 @@ func (l *Loop) judge(ctx context.Context, s scope) (busy time.Duration) {
 }
 
 // list returns the problems that should be open now.
-func (l *Loop) list(c *judge.Case) []*store.Problem {
-	var all []judge.Finding
+func (l *Loop) list(c *check.Case) []*store.Problem {
+	var all []check.Finding
 	for found := range maps.Values(l.findings) {
 		all = append(all, found...)
 	}
 	before := l.seen
 	l.seen = map[string]sighting{}
-	return fold(c.View, all, func(f *judge.Finding, hidden bool) bool {
+	return fold(c.View, all, func(f *check.Finding, hidden bool) bool {
 		s := before[f.ID]
 		if s.hidden && !hidden {
 			s.freed = c.Now
@@ -202,7 +206,7 @@ func (l *Loop) list(c *judge.Case) []*store.Problem {
 }
 
 // write stores the differences to a list, and removes the silences that have ended.
-func (l *Loop) write(tx *store.Tx, c *judge.Case, list []*store.Problem) {
+func (l *Loop) write(tx *store.Tx, c *check.Case, list []*store.Problem) {
 	open := map[string]store.Severity{}
 	for _, p := range list {
 		open[p.ID], p.Since = p.Severity, cmp.Or(p.Since, c.Now).UTC()

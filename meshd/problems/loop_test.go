@@ -1,4 +1,4 @@
-package problems
+package problems_test
 
 import (
 	"fmt"
@@ -6,7 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/check"
+	"github.com/meshd/meshd/meshd/problems"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -22,7 +24,7 @@ func TestCauseHidesItsEffects(t *testing.T) {
 		r.loseNode()
 		r.after(8 * time.Second)
 		opened := r.after(8*time.Second, "n1 is down; web has 0 of 1 tasks|docker node rm n1")
-		if got := opened.Effects[0].ID; got != judge.TasksFail("web") {
+		if got := opened.Effects[0].ID; got != check.TasksFail("web") {
 			r.Errorf("the effect has the ID %q, want that of its problem", got)
 		}
 		r.elect()
@@ -32,7 +34,7 @@ func TestCauseHidesItsEffects(t *testing.T) {
 		r.task(r.service("typo", 1), 1, "pending", "no suitable node")
 		r.after(time.Minute, "typo", "n1 is down")
 		r.node("n1", "ready")
-		r.after(recovery-time.Second, "typo")
+		r.after(problems.Recovery-time.Second, "typo")
 		r.after(2*time.Second, "typo", "web has 0 of 1")
 	})
 }
@@ -84,7 +86,7 @@ func TestSilenceEnds(t *testing.T) {
 
 func TestSilenceOfAWarningCoversNoError(t *testing.T) {
 	withRig(t, func(r *rig) {
-		r.save(&store.Silence{ProblemID: judge.NodeDown("n2"), Severity: store.SeverityWarning, Until: time.Now().Add(time.Hour)})
+		r.save(&store.Silence{ProblemID: check.NodeDown("n2"), Severity: store.SeverityWarning, Until: time.Now().Add(time.Hour)})
 		node := r.node("n2", "ready")
 		for _, announced := range []bool{true, false} {
 			change(r, node, func(n *store.Node) { n.Status.State, n.Stopping = "down", announced })
@@ -100,10 +102,10 @@ func TestSilenceOfAWarningCoversNoError(t *testing.T) {
 
 func TestListIsBounded(t *testing.T) {
 	withRig(t, func(r *rig) {
-		for i := range maxPerCheck + 50 {
+		for i := range problems.MaxPerCheck + 50 {
 			r.node(fmt.Sprint("gone", i), "down")
 		}
-		want := make([]string, maxPerCheck+1)
+		want := make([]string, problems.MaxPerCheck+1)
 		want[0] = "50 more"
 		r.after(time.Minute, want...)
 	})
@@ -114,7 +116,7 @@ func TestUnknownReasonIsClosed(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.stop()
 		r.stop = func() {}
-		p := &store.Problem{ID: "p", Subject: judge.OfCluster(), Severity: store.SeverityWarning, Check: "policy", Reason: "policy_ignored"}
+		p := &store.Problem{ID: "p", Subject: check.OfCluster(), Severity: store.SeverityWarning, Check: "policy", Reason: "policy_ignored"}
 		r.save(p, &store.Silence{ProblemID: p.ID, Severity: p.Severity, Until: time.Now().Add(time.Hour)})
 		r.after(time.Second, "policy_ignored")
 		r.elect()
@@ -141,12 +143,12 @@ func BenchmarkChange(b *testing.B) {
 				task = r.task(s, slot+1, "running", "")
 			}
 		}
-		l := NewLoop(r.store, r.store.Local(), judge.All(), slog.New(slog.DiscardHandler))
+		l := problems.NewLoop(r.store, r.store.Local(), nil, apitest.Checks(), slog.New(slog.DiscardHandler))
 		measure := func(name string, change func()) {
 			b.Run(fmt.Sprint(name, "/", tasks), func(b *testing.B) {
 				for b.Loop() {
 					change()
-					l.rested = time.Time{}
+					problems.SkipRest(l)
 					if _, err := l.Round(b.Context()); err != nil {
 						b.Fatal(err)
 					}

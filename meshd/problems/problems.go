@@ -1,9 +1,13 @@
-// Package problems keeps the one list of what is wrong in a cluster. Doctor, the dashboard, the metrics and the messages only show it.
+// Package problems maintains the list of a cluster's current problems. "meshctl doctor", the dashboard, the metrics and the alerts all read
+// this one list.
 //
-//	changes of the store ► judge ► findings ► delays, causes (list.go) ► store.Problem ► notify
+//	changes in the store ► checks ► findings ► delays, root causes (list.go) ► store.Problem ► alerts
 //
-// The leader runs the judges and stores the result. So all managers show the same list, and a problem keeps its beginning when the leader
-// changes.
+// [Loop] runs the checks on the leader. It lists a finding once that has lasted long enough, and groups findings under their root cause.
+// The result is in the replicated store, so all managers show the same list, and a problem keeps its start time when the leader changes.
+// [Current] and [Show] read the list.
+//
+// Package check defines the type of a check, and package checks has the checks of the core.
 package problems
 
 import (

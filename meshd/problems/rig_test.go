@@ -1,4 +1,4 @@
-package problems
+package problems_test
 
 import (
 	"cmp"
@@ -13,7 +13,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/problems"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
@@ -54,7 +55,9 @@ func (r *rig) elect() {
 	r.stop()
 	ctx, cancel := context.WithCancel(r.Context())
 	done := make(chan error)
-	go func() { done <- NewLoop(r.store, r.store.Local(), judge.All(), slog.New(slog.DiscardHandler)).Run(ctx) }()
+	go func() {
+		done <- problems.NewLoop(r.store, r.store.Local(), nil, apitest.Checks(), slog.New(slog.DiscardHandler)).Run(ctx)
+	}()
 	r.stop = func() { cancel(); <-done }
 }
 
@@ -123,7 +126,7 @@ func (r *rig) crash(t *store.Task) *store.Task {
 
 func (r *rig) list() (out []*store.Problem) {
 	r.store.View(func(v *store.View) {
-		for _, p := range Current(v) {
+		for _, p := range problems.Current(v) {
 			if p.Severity != store.SeverityNote {
 				out = append(out, p)
 			}
@@ -135,7 +138,7 @@ func (r *rig) list() (out []*store.Problem) {
 // lists reports whether the list has a problem or a note with a reason.
 func (r *rig) lists(reason string) (found bool) {
 	r.store.View(func(v *store.View) {
-		found = slices.ContainsFunc(Current(v), func(p *store.Problem) bool { return p.Reason == reason })
+		found = slices.ContainsFunc(problems.Current(v), func(p *store.Problem) bool { return p.Reason == reason })
 	})
 	return found
 }
@@ -147,7 +150,7 @@ func (r *rig) after(d time.Duration, patterns ...string) *store.Problem {
 	synctest.Wait()
 	var got []string
 	for _, p := range r.list() {
-		got = append(got, fmt.Sprintf("%s %s: %s -> %s", p.Severity, p.Reason, Summary(p), p.Advice))
+		got = append(got, fmt.Sprintf("%s %s: %s -> %s", p.Severity, p.Reason, problems.Summary(p), p.Advice))
 	}
 	if len(got) != len(patterns) {
 		r.Fatalf("got %q, want %q", got, patterns)

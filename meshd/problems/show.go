@@ -8,8 +8,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/check"
 	"github.com/meshd/meshd/meshd/problems/catalog"
-	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/problems/checks"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -33,13 +34,13 @@ func Show(v *store.View, hasLeader bool, trouble error, stack string) report.Pro
 		}
 	}
 	if disk, fails := errors.AsType[*consensus.DiskError](trouble); fails {
-		p := judge.Unwritable(cmp.Or(v.Whole().Node(disk.NodeID), &store.Node{Node: swarm.Node{ID: disk.NodeID}}), disk.Condition())
+		p := checks.Unwritable(cmp.Or(v.Whole().Node(disk.NodeID), &store.Node{Node: swarm.Node{ID: disk.NodeID}}), disk.Condition())
 		out = slices.DeleteFunc(out, func(stored report.OpenProblem) bool { return stored.ID == p.ID })
 		out = slices.Insert(out, 0, shown(v, p, now))
 	}
 	if !hasLeader {
 		out = slices.Insert(out, 0, shown(v, &store.Problem{
-			ID: judge.ID(store.KindCluster, store.ClusterID, "quorum", catalog.NoLeader), Subject: judge.OfCluster(),
+			ID: check.ID(store.KindCluster, store.ClusterID, "quorum", catalog.NoLeader), Subject: check.OfCluster(),
 			Severity: store.SeverityError, Check: "quorum", Reason: catalog.NoLeader,
 			Cause:  "this manager has no leader, so nothing can be changed, and the rest of the list is out of date",
 			Advice: "`meshctl doctor` says why the other managers do not respond, and what to do",

@@ -3,7 +3,7 @@ package problems
 import (
 	"slices"
 
-	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/check"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -33,7 +33,7 @@ func visiblePart(p *store.Problem, sees func(stack string) bool) *store.Problem 
 	}
 	p.Severity, p.Advice = p.Effects[0].Severity, "ask an admin about problem "+p.ID
 	if p.Cause = "node " + p.Subject.Name + " has a problem (" + p.Reason + ")"; p.Subject.Kind != store.KindNode {
-		p.Subject, p.Cause = judge.OfCluster(), "something outside of your stacks has a problem"
+		p.Subject, p.Cause = check.OfCluster(), "something outside of your stacks has a problem"
 	}
 	return p
 }

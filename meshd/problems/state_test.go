@@ -1,4 +1,4 @@
-package problems
+package problems_test
 
 import (
 	"fmt"
@@ -15,7 +15,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/check"
+	"github.com/meshd/meshd/meshd/problems"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
@@ -277,18 +279,18 @@ func TestBrokenTargetIsOneProblem(t *testing.T) {
 	})
 }
 
-// follower judges only what a judge has asked for.
+// follower checks only what a check has asked for.
 type follower struct {
-	judge.Judge
-	cases map[string]*judge.Case // nil for the keys that were touched
+	check.Check
+	cases map[string]*check.Case // nil for the keys that were touched
 }
 
 func (f follower) touch(key string) { f.cases[key] = nil }
 
 func followers(v *store.View) (out []follower) {
-	for _, j := range judge.All() {
-		f := follower{j, map[string]*judge.Case{}}
-		for _, key := range allKeys(j, v) {
+	for _, j := range apitest.Checks() {
+		f := follower{j, map[string]*check.Case{}}
+		for _, key := range problems.AllKeys(j, v) {
 			f.touch(key)
 		}
 		out = append(out, f)
@@ -296,15 +298,15 @@ func followers(v *store.View) (out []follower) {
 	return out
 }
 
-// findings omits those about tasks and nodes, whose judges also remember what they have seen.
+// findings omits those about tasks and nodes, whose checks also remember what they have seen.
 func (f follower) findings(v *store.View) (out []string) {
 	for _, key := range slices.Sorted(maps.Keys(f.cases)) {
 		if c := f.cases[key]; c == nil || !c.Again.IsZero() && !time.Now().Before(c.Again) {
-			f.cases[key] = &judge.Case{View: v, Now: time.Now()}
+			f.cases[key] = &check.Case{View: v, Now: time.Now()}
 			f.Find(f.cases[key], key)
 		}
 		for _, found := range f.cases[key].Findings {
-			if found.ID != judge.TasksFail(key) && v.Node(key) == nil {
+			if found.ID != check.TasksFail(key) && v.Node(key) == nil {
 				out = append(out, fmt.Sprint(found.ID, " ", found.Severity, " ", found.Cause, found.CausedBy))
 			}
 		}

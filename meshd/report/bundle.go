@@ -1,8 +1,5 @@
 package report
 
-// BundlePath returns a Bundle about the cluster, or with the parameter node about one node.
-const BundlePath = "/mesh/bundle"
-
 // Bundle is a part of a bug report.
 type Bundle struct {
 	Files map[string][]byte

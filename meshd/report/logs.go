@@ -2,11 +2,6 @@ package report
 
 import "time"
 
-// LogsPath is the route that streams the logs of a stack or of services, as one LogLine per line. Its parameters are stack, service (may
-// be repeated), task (a whole ID), since and until (seconds since 1970), grep (a regular expression),
-// tail (per task) and follow.
-const LogsPath = "/mesh/logs"
-
 // LogLine is a line that a task wrote, or an error.
 type LogLine struct {
 	Time time.Time `json:",omitzero"`

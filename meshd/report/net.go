@@ -129,7 +129,7 @@ type Flow struct {
 type Trace struct {
 	From, To string
 	Steps    []Step
-	// Reaches reports whether at least one path reaches the destination, or a step that is Unseen.
+	// Reaches reports whether at least one path reaches the destination, or a step that is Skipped.
 	Reaches bool
 	// Limits say what differs on this path from a plain container. docs/differences.md has them all.
 	Limits []string `json:",omitempty"`
@@ -151,9 +151,6 @@ type Step struct {
 // NetPath is the path prefix of reports about a node's data plane. A node serves them on its socket and, for managers,
 // through its tunnel.
 const NetPath = "/mesh/net/"
-
-// EncryptPath takes an EncryptRequest.
-const EncryptPath = "/mesh/networks/encrypt"
 
 // EncryptRequest adds the option "encrypted" to a network.
 type EncryptRequest struct {

@@ -5,11 +5,8 @@ import (
 	"time"
 )
 
-// PeersPath returns the Peer list of a node. ProofPath returns the findings that show whether the network of a new node works.
-const (
-	PeersPath = NetPath + "peers"
-	ProofPath = NetPath + "proof"
-)
+// ProofPath is where a new node serves the findings that show whether its network works. Clients reach it only through a manager.
+const ProofPath = NetPath + "proof"
 
 // LinkState says whether the path to another node works.
 type LinkState string

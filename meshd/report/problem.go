@@ -1,15 +1,27 @@
 package report
 
-import "time"
-
-// ProblemsPath lists what is wrong. ID/silence is below it.
-const ProblemsPath = "/mesh/problems"
+import (
+	"slices"
+	"time"
+)
 
 // ReasonNoLeader is the reason of the entry which says that the list is out of date.
 const ReasonNoLeader = "no_leader"
 
 // Problems is the list of what is wrong, the most urgent first. It is empty only if all is known to be well.
 type Problems []OpenProblem
+
+// Has reports whether a check has an entry. Unless subjectID is empty, the entry must be about that object.
+func (l Problems) Has(check, subjectID string) bool {
+	return slices.ContainsFunc(l, func(p OpenProblem) bool { return p.Check == check && (subjectID == "" || p.Subject.ID == subjectID) })
+}
+
+// Affects reports whether an object is the subject of an entry, or of one of its effects.
+func (l Problems) Affects(subjectID string) bool {
+	return slices.ContainsFunc(l, func(p OpenProblem) bool {
+		return p.Subject.ID == subjectID || slices.ContainsFunc(p.Effects, func(e Effect) bool { return e.Subject.ID == subjectID })
+	})
+}
 
 // OpenProblem is an entry of the list. store.Problem describes the fields.
 type OpenProblem struct {

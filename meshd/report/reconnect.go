@@ -4,9 +4,6 @@ import (
 	"net/netip"
 )
 
-// ReconnectPath takes a ReconnectRequest. It succeeds when the node is connected to its cluster.
-const ReconnectPath = "/mesh/reconnect"
-
 // ReconnectRequest tells a node where its cluster is. All fields may be empty.
 type ReconnectRequest struct {
 	// Nodes are the IP addresses of nodes, each with an optional port.

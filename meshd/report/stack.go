@@ -7,13 +7,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// Paths of the API for stacks.
-const (
-	// DraftsPath is followed by the ID of a draft, and then by a path of Docker's API, by "plan" or by "commit".
-	DraftsPath = "/mesh/drafts/"
-	// StacksPath is followed by the name of a stack, and then by "history" or "rollback".
-	StacksPath = "/mesh/stacks/"
-)
+// DraftsPath is followed by the ID of a draft, and then by a path of Docker's API, by "plan" or by "commit".
+const DraftsPath = "/mesh/drafts/"
 
 // DraftRequest asks for a new draft.
 type DraftRequest struct {
@@ -112,3 +107,14 @@ type ObjectPlan struct {
 
 // FieldChange is a changed setting. Old is empty if it is added, and New if it is removed.
 type FieldChange struct{ Name, Old, New string }
+
+// StackCheck asks what a deploy lacks. allow.Intent describes the fields.
+type StackCheck struct {
+	Services []swarm.ServiceSpec
+	Builds   []string `json:",omitempty"`
+	Refused  string   `json:",omitempty"`
+	Prune    bool     `json:",omitempty"`
+}
+
+// StackChecked is the response to a StackCheck. Refusal is empty if the deploy may pass.
+type StackChecked struct{ Refusal string }

@@ -59,7 +59,9 @@ func (e *Examiner) listenersOf(ctx context.Context, t protocol.Assignment, at pr
 	}
 	l, err := netns.Inspect(ctx, e.cfg.Runner.Engine, at.ContainerID)
 	if err != nil {
-		return []doctor.Finding{{Check: arrival.ListenCheck, Level: doctor.Unseen, Says: fmt.Sprintf("cannot see where task %s listens: %v", name, err)}}
+		return []doctor.Finding{
+			{Check: arrival.ListenCheck, Level: doctor.Skipped, Says: fmt.Sprintf("cannot see where task %s listens: %v", name, err)},
+		}
 	}
 	return arrival.Listeners(name, ports, l)
 }

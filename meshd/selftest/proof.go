@@ -139,7 +139,7 @@ func (e *Examiner) proveNow(ctx context.Context) ([]doctor.Finding, error) {
 		}
 		found = []doctor.Finding{{Check: doctor.CheckTrial, Level: doctor.OK, Says: says}}
 	case t.Hindrance() != "":
-		found = []doctor.Finding{{Check: doctor.CheckTrial, Level: doctor.Unseen, Says: "not tested yet: " + t.Hindrance()}}
+		found = []doctor.Finding{{Check: doctor.CheckTrial, Level: doctor.Skipped, Says: "not tested yet: " + t.Hindrance()}}
 	}
 	return append(found, e.cfg.Links.Check(ctx)...), nil
 }

@@ -1,5 +1,7 @@
-// Package selftest tests this node's connectivity to other nodes, and its container networking. Package doctor evaluates the
-// results.
+// Package selftest tests this node's connections to other nodes, and its container networking. Package doctor evaluates the results.
+//
+// [Examiner.Examine] checks the machine and its connections. [Examiner.TryContainer] starts a short-lived container to test what containers
+// can reach. [Prove] repeats that test until it has passed once with this kernel and this version of meshd.
 package selftest
 
 import (

@@ -44,7 +44,8 @@ func (e *Examiner) closedPorts() []doctor.Finding {
 
 // hasCallers reports whether a task of this node can call other machines through the ingress network.
 func (e *Examiner) hasCallers() bool {
-	return slices.ContainsFunc(e.cfg.Dataplane.View().Tasks, func(t protocol.Assignment) bool { return t.Task.ServiceID != "" && !t.WayOut })
+	return slices.ContainsFunc(e.cfg.Dataplane.View().Tasks,
+		func(t protocol.Assignment) bool { return t.Task.ServiceID != "" && !t.HasGateway })
 }
 
 func (e *Examiner) eachPublisher(visit func(labels map[string]string, ports []swarm.PortConfig)) {
@@ -55,7 +56,7 @@ func (e *Examiner) eachPublisher(visit func(labels map[string]string, ports []sw
 		}
 	}
 	for _, t := range view.Tasks {
-		if !t.WayOut { // otherwise the engine publishes them
+		if !t.HasGateway { // otherwise the engine publishes them
 			visit(t.Service.Labels, protocol.HostPorts(t.Endpoint))
 		}
 	}

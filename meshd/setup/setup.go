@@ -1,7 +1,7 @@
 // Package setup prepares a machine for meshd. It configures the Docker Engine and enables systemd units.
 //
-// Inspect reads what the machine has now, and Plan compares it with what is needed. Plan is a pure function. Apply makes the changes
-// and records what was there before, so that Undo can restore it, also with a later version of meshd.
+// [Inspect] reads the machine's current state. [Plan] is a pure function that returns the steps that the machine still needs. [Setup.Apply]
+// makes the changes and records the previous state. [Setup.Undo] restores that state, even if an earlier version of meshd has recorded it.
 package setup
 
 import (

@@ -1,13 +1,16 @@
-// Package absence decides which tasks stay on nodes whose machines run without meshd.
+// Package absence decides which tasks must stay on a node whose machine is up while meshd is not running on it. [Take]
+// computes the result for all such nodes.
 //
-// Such a node does not learn of new tasks, and drops their packets. So a task that moves away from it loses the tasks that remain. If one
-// of them cannot move, such as a database with its volume, those that share a network with it stay as well, and so do their neighbours.
+// Such a node does not learn of new tasks, and drops their packets. A task that moves away from the node therefore
+// cannot reach the tasks that remain there. If a task cannot move, such as a database with its volume, all tasks that
+// share a network with it stay as well. The same applies in turn to the tasks that share a network with those.
 //
-// A task that does not serve neither stays nor pins others. A global service pins only if no other node has a serving task of it.
-// Otherwise its tasks there take the traffic, once a neighbour leaves the node.
+// A task that does not serve requests need not stay, and keeps no other task on the node. A task of a global service
+// keeps other tasks there only if no other node has a serving task of that service. Otherwise the tasks on the other
+// nodes take its traffic, as soon as a task that shares a network with it leaves the node.
 //
-// If several nodes lack meshd, all their tasks stay. The first node to return would stop its replaced tasks,
-// while the others still call them.
+// If meshd is not running on several nodes, all their tasks stay. Otherwise the first node to return would stop its
+// replaced tasks while the other nodes still call them.
 package absence
 
 import (

@@ -19,7 +19,11 @@
 // The node ID is derived from the node's first key. So a join that is repeated because the answer
 // was lost does not create a second node.
 //
-// The leader also runs control loops that end with its term: Roles removes demoted managers from
-// raft, GossipKeys rotates the encryption keys of gossip, Encryption those of WireGuard,
-// Roots completes the rotation of the root certificate, and Levels raises the level of the cluster.
+// With [Locate], a node asks a manager from which address its requests arrive, and at which address
+// the manager can reach it. The node must interpret the reply itself, because only it knows the
+// addresses of its machine.
+//
+// The leader also runs control loops that end with its term. [Roles] removes demoted managers from
+// raft, [GossipKeys] rotates the gossip encryption keys, [Encryption] rotates the WireGuard keys,
+// and [Roots] completes the rotation of the root certificate.
 package admission

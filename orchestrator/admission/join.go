@@ -183,7 +183,7 @@ func (s *Server) raftJoin(ctx context.Context, in raftJoinRequest) (any, error) 
 
 // createNode stores a node that joins, unless it exists already.
 func (s *Server) createNode(ctx context.Context, n *store.Node) error {
-	var claim *identity.Claim
+	var claim *identity.Report
 	err := store.Transact(ctx, s.cfg.Store, s.cfg.Raft, func(tx *store.Tx) error {
 		claim = nil // the transaction may be retried
 		if tx.Blocked(n.ID) {
@@ -201,7 +201,7 @@ func (s *Server) createNode(ctx context.Context, n *store.Node) error {
 			n := *n
 			identity.Join(tx.Nodes(), &n)
 			tx.Create(&n)
-			claim = &identity.Claim{Hostname: n.Description.Hostname, DataAddr: n.DataAddr, Joining: true}
+			claim = &identity.Report{Hostname: n.Description.Hostname, DataAddr: n.DataAddr, Joining: true}
 		case old.Spec.Role != n.Spec.Role:
 			return rpc.Errorf(errdefs.ErrConflict, "node %s is already a %s", n.ID, old.Spec.Role)
 		}

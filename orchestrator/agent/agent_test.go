@@ -341,6 +341,27 @@ func TestDrainBeforeStop(t *testing.T) {
 	r.waitFor("the container is removed", func() bool { return r.engine.State("t1") == agent.ContainerNone })
 }
 
+// The managers answer at once, as they do while they consider the node as down.
+func TestDrainAwaitsOwnKernel(t *testing.T) {
+	r := newRig(t)
+	r.cfg.DrainTimeout = time.Minute
+	r.start()
+	r.send(full(mesh(task("t1", "assigned", "running"))))
+	r.send(network(1, "t1"))
+	r.waitForState("t1", swarm.TaskStateRunning)
+	r.plane.Freeze()
+	r.send(network(2))
+	r.send(change(mesh(task("t1", "running", "shutdown"))))
+	r.waitFor("the agent asks a manager to drain the task", func() bool { return r.log.Index("drained t1") >= 0 })
+	r.send(change(mesh(task("t2", "assigned", "ready")))) // this takes longer than a stop
+	r.waitForState("t2", swarm.TaskStateReady)
+	if r.engine.Events.Index("stop t1") >= 0 {
+		t.Error("stopped while this node still sends connections to the task")
+	}
+	r.plane.Thaw()
+	r.waitForState("t1", swarm.TaskStateShutdown)
+}
+
 func TestDrainTimeout(t *testing.T) {
 	r := newRig(t)
 	r.start()

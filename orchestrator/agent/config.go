@@ -2,6 +2,7 @@ package agent
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"net/netip"
 	"time"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/overlay/floating"
 )
 
 // Config configures an Agent. Fields without a default must be set.
@@ -32,8 +32,8 @@ type Config struct {
 	PolicyError func() error
 	// ProxyBehind returns Ack.ProxyBehind. It is optional.
 	ProxyBehind func() bool
-	// Floating returns the status of each floating address, and a channel that is closed at the next change. It is optional.
-	Floating func() ([]floating.Status, <-chan struct{})
+	// Reporters run during each session.
+	Reporters []Reporter
 	// Managers are the managers known at the start. The session updates them.
 	Managers []swarm.Peer
 	// SaveManagers, if set, is called with each new list of managers.
@@ -112,3 +112,6 @@ func (c Config) withDefaults() Config {
 func DefaultBackoff() tick.Backoff {
 	return tick.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second, Jitter: true}
 }
+
+// Reporter sends reports to the manager of one session, until ctx ends. An error ends the session.
+type Reporter func(ctx context.Context, call func(path string, report any) error) error

@@ -11,7 +11,6 @@ import (
 
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // A spec does not say all about a task's data: its image may have volumes, and a bind mount may be for data or not. So the worker looks
@@ -95,7 +94,7 @@ func (w *worker) look(ctx context.Context, running bool) (news bool, again time.
 // noteFindings marks new kept volumes, and reports whether the next status has anything new.
 func (w *worker) noteFindings(ctx context.Context, found Findings) bool {
 	before := w.update()
-	marks := mark.Set{}
+	marks := protocol.VolumeIDs{}
 	maps.Copy(marks, before.Kept)
 	for _, name := range found.Kept {
 		if _, known := marks[name]; known {

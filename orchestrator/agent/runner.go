@@ -10,7 +10,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/agent/claim"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 )
@@ -23,7 +22,7 @@ type Runner interface {
 	Sleepers
 	Writers
 	Keepers
-	claim.Checker
+	PrimaryChecker
 	// Prepare creates the container with everything it needs and returns its ID. It continues
 	// with a container from an earlier call. The ID is valid even if there is an error. If a task is Early,
 	// Prepare also checks that it can start, and may leave the container to a second call.

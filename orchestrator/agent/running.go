@@ -8,7 +8,6 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/agent/claim"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
@@ -110,22 +109,22 @@ func (w *worker) beginChecks() {
 
 func (w *worker) watchClaim(ctx context.Context) {
 	c := w.current().ContainerStatus
-	claim.Watch(ctx, w.agent.cfg.Runner, claim.Task{
+	watchPrimary(ctx, w.agent.cfg.Runner, primaryTask{
 		Container: c.ContainerID, PID: c.PID, Last: w.assignment().Claim, Check: w.check, Report: w.setClaim,
 	})
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.found.Claim = protocol.Claim{}
+	w.found.Claim = protocol.PrimaryCheck{}
 }
 
 // setClaim tells the data plane of a result at once, and the managers until they have it.
-func (w *worker) setClaim(c protocol.Claim) {
+func (w *worker) setClaim(c protocol.PrimaryCheck) {
 	w.mu.Lock()
 	known := c == w.found.Claim && c == w.task.Claim
 	w.found.Claim = c
 	w.mu.Unlock()
 	// Without a session, the node would not hear that another task has taken over.
-	deposed := c.Failure != "" && c.Failure != claim.NoResponse && !w.agent.Connected()
+	deposed := c.Failure != "" && c.Failure != noResponse && !w.agent.Connected()
 	if w.agent.cluster.setFailing(w.id, !c.Passes || deposed) {
 		w.agent.updateView()
 	}

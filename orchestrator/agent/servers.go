@@ -41,7 +41,7 @@ type Writers interface {
 type Database struct {
 	database.Server
 	Local, Shared database.Mounts
-	// OwnDisk is that of database.Claim. It is known only while the container runs.
+	// OwnDisk is that of database.DataLock. It is known only while the container runs.
 	OwnDisk bool
 }
 
@@ -166,7 +166,9 @@ func (w *worker) claimServer(ctx context.Context, d Database, running bool) (rep
 	if !shares || d.Dir != "" && d.Shared.Locate(d.Dir) == "" {
 		return reply, nil
 	}
-	err, claim := errNoManager, protocol.ServerClaim{TaskID: w.id, Server: d.Server, Mounts: d.Shared, Running: running, OwnDisk: d.OwnDisk}
+	err, claim := errNoManager, protocol.DataLockRequest{
+		TaskID: w.id, Server: d.Server, Mounts: d.Shared, Running: running, OwnDisk: d.OwnDisk,
+	}
 	if addr := w.agent.managers.current(); addr != "" {
 		err = w.agent.call(ctx, addr, protocol.PathServers, claim, &reply)
 	}

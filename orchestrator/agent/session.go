@@ -8,12 +8,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -172,7 +172,10 @@ func (a *Agent) session(ctx context.Context, addr string, factor time.Duration) 
 	})
 	g.Go(func() error { return a.runFlusher(gctx, addr) })
 	g.Go(func() error { return a.runVolumeReporter(gctx, addr) })
-	g.Go(func() error { return a.runAddressReporter(gctx, addr) })
+	call := func(path string, in any) error { return a.call(gctx, addr, path, in, &struct{}{}) }
+	for _, report := range a.cfg.Reporters {
+		g.Go(func() error { return report(gctx, call) })
+	}
 	g.Go(func() error { return a.runAcker(gctx, addr, heartbeats) })
 	err = g.Wait()
 	return received.Load(), reason(err)
@@ -242,9 +245,20 @@ func (a *Agent) call(ctx context.Context, addr, path string, in, out any) error 
 	return a.cfg.Client.Call(ctx, addr, path, in, out)
 }
 
-// drain waits until no node sends new connections to a task.
-func (a *Agent) drain(ctx context.Context, taskID string) {
-	a.awaitNodes(ctx, protocol.DrainedRequest{TaskID: taskID}, "stopping a task that some nodes may still send connections to")
+// drain waits until no node sends new connections to a task. It checks this node itself, since the managers do not wait for one that has
+// only just returned.
+func (a *Agent) drain(ctx context.Context, t swarm.Task) {
+	const warning = "stopping a task that some nodes may still send connections to"
+	ctx, cancel := context.WithTimeout(ctx, a.cfg.DrainTimeout)
+	defer cancel()
+	a.awaitNodes(ctx, protocol.DrainedRequest{TaskID: t.ID}, warning)
+	for _, att := range t.NetworksAttachments {
+		if n, known, _ := a.cluster.network(att.Network.ID); known && ctx.Err() == nil {
+			if err := a.cfg.Dataplane.Ready(ctx, n.ID, n.Revision); err != nil {
+				a.log.Warn(warning, "task", t.ID, "late", a.cfg.NodeID, "error", err)
+			}
+		}
+	}
 }
 
 // awaitNodes waits for the acknowledgements of other nodes, and logs the warning if some are missing. It returns early if no manager
@@ -263,12 +277,11 @@ func (a *Agent) awaitNodes(ctx context.Context, req protocol.DrainedRequest, war
 	}
 }
 
-// IsDeployed asks a manager whether a project runs in place on this node.
-func (a *Agent) IsDeployed(ctx context.Context, name string) (deployed bool, _ error) {
+// Ask is like Call, with the timeout of the agent's own requests.
+func (a *Agent) Ask(ctx context.Context, path string, in, out any) error {
 	addr := a.managers.current()
 	if addr == "" {
-		return false, errNoManager
+		return errNoManager
 	}
-	err := a.call(ctx, addr, project.PathDeployed, name, &deployed)
-	return deployed, err
+	return a.call(ctx, addr, path, in, out)
 }

@@ -63,7 +63,7 @@ func (w *worker) prepare(ctx context.Context) error {
 			}
 		}
 		// On its own networks, the engine itself detects ports that are in use.
-		if len(task.Attachments) > 0 && !task.WayOut {
+		if len(task.Attachments) > 0 && !task.HasGateway {
 			err := w.agent.cfg.Dataplane.Free(protocol.HostPorts(task.Endpoint))
 			if w.portsTaken = err != nil; w.portsTaken && !(task.Early && w.predecessorBindsPorts()) {
 				return err
@@ -97,7 +97,7 @@ func (w *worker) predecessorBindsPorts() bool {
 	own := w.assignment().Task
 	return slices.ContainsFunc(w.agent.unfinished(), func(other *worker) bool {
 		t := other.assignment()
-		return t.Task.ServiceID == own.ServiceID && t.Task.Slot == own.Slot && (t.WayOut || len(t.Task.NetworksAttachments) == 0)
+		return t.Task.ServiceID == own.ServiceID && t.Task.Slot == own.Slot && (t.HasGateway || len(t.Task.NetworksAttachments) == 0)
 	})
 }
 
@@ -229,7 +229,7 @@ func (w *worker) wait(ctx context.Context) error {
 		return nil
 	case errors.Is(err, ErrUnhealthy):
 		if w.why.Has(reasons.LeftUnhealthy) && len(w.assignment().Task.NetworksAttachments) > 0 {
-			w.agent.drain(ctx, w.id)
+			w.agent.drain(ctx, w.assignment().Task)
 		}
 		return w.stopFailed(ctx, err)
 	case err != nil && limited.Err() != nil && ctx.Err() == nil:
@@ -276,7 +276,7 @@ func (w *worker) stop(ctx context.Context) error {
 	if w.container.State == ContainerRunning {
 		task := w.assignment()
 		if w.status.State == swarm.TaskStateRunning && len(task.Task.NetworksAttachments) > 0 && !w.target().Gone {
-			w.agent.drain(ctx, w.id)
+			w.agent.drain(ctx, task.Task)
 			w.awaitClients(ctx)
 		}
 		if err := w.agent.cfg.Runner.Stop(ctx, w.container.ID, stopped.Grace(task.Task.Labels)); err != nil {

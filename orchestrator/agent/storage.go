@@ -15,7 +15,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // Two processes that write to one data directory corrupt it. Managers cannot prevent that, because they do not know what runs on a node that
@@ -140,7 +139,7 @@ type Volumes interface {
 	// Admit returns an error while a container must not be created, or started, with its volumes.
 	Admit(ctx context.Context, volumes []protocol.TaskVolume, starting bool) error
 	// Mark returns the mark of a volume, and gives it one if it has none. It returns "" if that is not possible.
-	Mark(ctx context.Context, name string) mark.Mark
+	Mark(ctx context.Context, name string) protocol.VolumeID
 	// Stamp stores a time with a volume, which Report returns from then on.
 	Stamp(ctx context.Context, name string, at time.Time) error
 	// Report returns what the managers should know of the engine's volumes.
@@ -168,7 +167,7 @@ func (w *worker) admit(ctx context.Context, starting bool) error {
 
 // markVolumes notes which data the task is about to write to. The managers store that together with its start.
 func (w *worker) markVolumes(ctx context.Context) {
-	marks := mark.Set{}
+	marks := protocol.VolumeIDs{}
 	for _, v := range w.assignment().Volumes {
 		if v.Writes && v.Mark == "" && w.agent.cfg.Volumes != nil {
 			marks[v.Name] = w.agent.cfg.Volumes.Mark(ctx, v.Name)

@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // writer returns a task of a service and a slot that writes to the volume "data".
@@ -113,7 +112,7 @@ func (g *gate) Admit(_ context.Context, volumes []protocol.TaskVolume, starting 
 	return nil
 }
 
-func (*gate) Mark(context.Context, string) mark.Mark { return "" }
+func (*gate) Mark(context.Context, string) protocol.VolumeID { return "" }
 
 func (*gate) Stamp(context.Context, string, time.Time) error { return nil }
 
@@ -143,7 +142,7 @@ type marker struct {
 	states chan agent.ContainerState
 }
 
-func (m *marker) Mark(context.Context, string) mark.Mark {
+func (m *marker) Mark(context.Context, string) protocol.VolumeID {
 	m.states <- m.rig.engine.State("db")
 	return "A"
 }

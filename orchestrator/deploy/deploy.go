@@ -1,5 +1,6 @@
-// Package deploy stores new and changed services: their specs, the versions of their task templates, and the runs of jobs. It works
-// inside the caller's transaction. Package services then creates and replaces the tasks.
+// Package deploy writes new and changed services to the store, together with the versions of their task templates and
+// the runs of jobs. [Change.Create] and [Change.Update] work inside the caller's transaction. Package services then
+// creates and replaces the tasks.
 package deploy
 
 import (

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/dispatcher/attachments"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -137,5 +137,5 @@ func (d *Dispatcher) canFilter(v *store.View, node string) bool {
 		return !s.cannotFilter.Load()
 	}
 	n := v.Node(node)
-	return n.Supports(feature.NetworkPolicy)
+	return n.Supports(capability.NetworkPolicy)
 }

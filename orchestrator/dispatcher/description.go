@@ -84,8 +84,8 @@ func applyDescription(nodes []*store.Node, n *store.Node, r report) (next *store
 	return &out, d.Displaced
 }
 
-func claimOf(r report) identity.Claim {
-	return identity.Claim{
+func claimOf(r report) identity.Report {
+	return identity.Report{
 		Hostname: r.description.Description.Hostname, DataAddr: r.description.DataAddr, Keys: storedKeys(r.description.Keys), From: r.from,
 		Hidden: r.description.NAT.Hidden(),
 	}
@@ -124,7 +124,7 @@ func (d *Dispatcher) storeDescription(ctx context.Context, r report) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	return store.Transact(ctx, d.cfg.Store, d.cfg.Proposer, func(tx *store.Tx) error {
-		identity.Settle(tx, r.node, identity.Claim{Hostname: hostname, From: r.from})
+		identity.Settle(tx, r.node, identity.Report{Hostname: hostname, From: r.from})
 		return nil
 	})
 }

@@ -1,6 +1,7 @@
-// Package dispatcher is the manager's side of package protocol. Every manager serves the sessions
-// of the nodes that connected to it, from its own replica of the store. Only drains need the leader.
-// It passes heartbeats and acknowledgements to package liveness, which judges whether nodes are alive.
+// Package dispatcher sends nodes their tasks and networks, and receives their status reports. It is the manager's side
+// of package protocol. Every manager serves the sessions of the nodes that connected to it, from its own replica of the
+// store. Only drains need the leader. It passes heartbeats and acknowledgements to package liveness, which decides
+// whether nodes are alive.
 //
 // # Sessions
 //
@@ -8,14 +9,14 @@
 // tasks by node, services and endpoints by network, and nodes. It marks what is stale in the feeds
 // of the networks (feed.go) and in the sessions, and wakes the sessions that it affects. A session
 // (session.go) is the goroutine of an HTTP request. It reads from the feeds what changed since its
-// last message (subscription.go), and compares its stale tasks with those that it has sent.
-// Package render builds the contents.
-// Sessions have no queue of messages. A slow node delays no others and costs little memory: its
-// next message has more changes, or a snapshot.
+// last message (subscription.go), and compares its stale tasks with those that it has sent. Package
+// render builds the contents. Sessions have no queue of messages. A slow node delays no others and
+// costs little memory. Its next message contains more changes, or a snapshot.
 //
-// What many sessions send is collected and encoded once (package changelog). If a manager has many sessions, changes of
-// others wait until a session gets several together (urgency.go). A node that comes from another manager gets only the
-// nodes that changed meanwhile (package roster). The number of sessions that send at once is limited (slots.go).
+// Changes that many sessions send are collected and encoded once (package changelog). If a manager has many sessions,
+// it delays the changes that are not urgent for a session, and sends several together (urgency.go). A node that comes
+// from another manager gets only the nodes that changed meanwhile (package roster). The number of sessions that send at
+// once is limited (slots.go).
 //
 // # Revisions
 //

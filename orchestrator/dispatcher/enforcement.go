@@ -11,7 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -98,13 +98,13 @@ func (c *census) coverage(f *footprint) protocol.Coverage {
 	count, missing := len(peers.all), map[string]protocol.MissingNode{}
 	for id := range f.nodes {
 		n := c.nodes[id]
-		if !f.closed && !n.Supports(feature.NetworkPolicy) {
+		if !f.closed && !n.Supports(capability.NetworkPolicy) {
 			continue
 		}
 		if !peers.all[id] {
 			count++
 		}
-		if !n.Supports(feature.NetworkPolicy) {
+		if !n.Supports(capability.NetworkPolicy) {
 			missing[id] = protocol.MissingNode{ID: id, Hostname: n.Hostname(), Reason: protocol.NodeUnsupported}
 		} else if !has(peers.missing, id) {
 			c.judge(n, c.ingress, missing)
@@ -129,7 +129,7 @@ func (c *census) peersOn(networks []string) peerNodes {
 	p := peerNodes{all: map[string]bool{}, missing: map[string]protocol.MissingNode{}}
 	for _, network := range networks {
 		for id := range c.nodesOn[network] {
-			if n := c.nodes[id]; placement.Reached(n) && n.Supports(feature.NetworkPolicy) {
+			if n := c.nodes[id]; placement.Reached(n) && n.Supports(capability.NetworkPolicy) {
 				p.all[id] = true
 				c.judge(n, network, p.missing)
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -26,7 +26,7 @@ func (w *testCluster) enablePolicy(nodes ...string) {
 	w.Change(func(tx *store.Tx) {
 		for _, id := range nodes {
 			n := *tx.Node(id)
-			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.NetworkPolicy)}
+			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(capability.NetworkPolicy)}
 			tx.Update(&n)
 		}
 	})

@@ -12,7 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/admission/identity"
 	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -53,7 +53,7 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	d.liveness.Heartbeat(node)
 	sender := rpc.NewSender(w)
 	s.nodesDigest = req.NodesDigest
-	s.cannotFilter.Store(!store.Supports(&req.Description, feature.NetworkPolicy))
+	s.cannotFilter.Store(!store.Supports(&req.Description, capability.NetworkPolicy))
 	// Without this, a node that reads slowly and keeps opening sessions would fill the manager's
 	// memory with their first messages.
 	context.AfterFunc(ctx, sender.End)

@@ -158,7 +158,9 @@ func awaitedVolumes(v *store.View, t *store.Task) []protocol.TaskVolume {
 
 func (s sentTask) same(t *store.Task, svc *store.Service) bool {
 	if s.task != t {
-		if !sameAttachmentSpec(s.task, t) || s.task.Beside != t.Beside || s.task.WayOut != t.WayOut || s.task.DesiredState != t.DesiredState || s.task.Stranded != t.Stranded || s.task.SpecVersion != t.SpecVersion || !sameAttachments(s.task, t) {
+		if !sameAttachmentSpec(s.task, t) || s.task.Beside != t.Beside || s.task.HasGateway != t.HasGateway ||
+			s.task.DesiredState != t.DesiredState || s.task.Stranded != t.Stranded ||
+			s.task.SpecVersion != t.SpecVersion || !sameAttachments(s.task, t) {
 			return false
 		}
 		if !reflect.DeepEqual(s.task.Annotations, t.Annotations) || !reflect.DeepEqual(s.task.Volumes, t.Volumes) || s.task.Fenced != t.Fenced ||

@@ -1,17 +1,25 @@
-// Package fence lets at most one copy of a replica run, for services with the label mesh.fence.
+// Package fence uses leases to ensure that at most one task of a replica runs at a time. It applies to services with
+// the label mesh.fence.
 //
-// A fenced task runs only while it has the lease of its replica. The leader grants each lease to one task at a time (leader.go), and the
-// task's node renews it (orchestrator/agent/leases.go). If renewals end, a separate process on the node stops the container (package guard).
+// A fenced task runs only while it has the lease of its replica. The leader grants each lease to one task at a time
+// (leader.go), and the task's node renews it (orchestrator/agent/leases.go). If the renewals stop, a separate process
+// on the node stops the container (package guard).
 //
-// A node counts from the moment at which it sent its last successful request. The leader counts from the later moment at which it answered,
-// or from the start of its term. So the clocks only have to run at about the same rate.
+// The node measures the lease from the time at which it sent its last successful request. The leader measures it from
+// the later time at which it answered, or from the start of its term. So their clocks only have to run at about the
+// same rate.
 //
 // The store records which task has a lease, so that the next leader knows it. Renewals are not stored.
 //
-// A node's heartbeat cannot serve as the lease. Any manager accepts it without a quorum, and it expires sooner than meshd restarts.
+// A node's heartbeat cannot serve as the lease. Any manager accepts a heartbeat without a quorum, and it expires in
+// less time than meshd needs to restart.
 //
-// If the engine hangs in a start until the lease has expired, the container can run for a moment before it is killed. A node that is cut
-// off when the label is added does not learn of it, so no new task of the replica starts until that node returns or is removed.
+// # Limits
+//
+//   - If the engine hangs while it starts a container, and the lease expires meanwhile, the container can run for a
+//     moment before it is killed.
+//   - A node that is cut off when the label is added does not learn of it. No new task of the replica starts until that
+//     node returns or is removed.
 package fence
 
 import (

@@ -1,5 +1,5 @@
-// Package images lets nodes fetch images from each other over HTTP. Package sources says from whom, and package transfer checks and loads
-// what arrives.
+// Package images lets nodes fetch container images from each other over HTTP. A [Server] sends images, and a [Fetcher]
+// receives them. Package sources finds a node that has the image, and package transfer verifies and loads the data.
 package images
 
 import (

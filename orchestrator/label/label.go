@@ -1,7 +1,9 @@
-// Package label declares the labels by which users ask for more than Docker's API has fields for.
+// Package label declares the mesh.* labels, with which users configure the features that Docker's API has no fields
+// for. Its subpackages parse and check the more complex labels.
 //
-// A new label needs a row in services.go, routes.go or objects.go, and the code that acts on it. Validation, warnings and
-// the way to the nodes follow from the row. "go test ./orchestrator/label -update" writes its line into docs/reference.md.
+// To add a label, declare it in services.go, routes.go or objects.go, and write the code that acts on it. The
+// declaration ([Label]) determines how the label is validated, which warnings it causes, and which nodes receive it.
+// Then run "go test ./orchestrator/label -update", which adds the label to docs/reference.md.
 package label
 
 import (

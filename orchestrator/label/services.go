@@ -90,7 +90,7 @@ var (
 		"Weights from 0 to 256, by node label or `node.hostname`. `even` turns weights off.")
 )
 
-// Labels of network policy. Defaults and the rules of other services also decide whether a task needs feature.NetworkPolicy, so the
+// Labels of network policy. Defaults and the rules of other services also decide whether a task needs capability.NetworkPolicy, so the
 // scheduler asks netpolicy.Demand.
 var (
 	AllowFrom = policy.declare("mesh.allow.from", "=web:5432,stack/ops", Label{Parser: "netpolicy", On: []Place{OnContainer}},

@@ -1,10 +1,13 @@
 // Package leader runs the components that only the leader of the managers may run.
 //
-// A term begins when this node is elected and its state is complete (the barrier), and ends
-// when it loses leadership. All components of a term start and stop together. If one fails, the
-// others are stopped too, and a new term begins after a pause. The components depend only on
-// stored state, so a step of the wall clock also begins a new term.
-// When Term returns, all of its goroutines have ended.
+// A term begins when this node is elected and its state is complete (the barrier), and ends when it
+// loses leadership. All components of a term start and stop together. If one fails, the others are
+// stopped too, and a new term begins after a pause. The components depend only on stored state, so
+// a step of the wall clock also begins a new term. When Term returns, all of its goroutines have
+// ended.
+//
+// The caller supplies the components. The subpackages implement the main ones, and this package
+// provides [Rewinder], which corrects stored times that lie in the future.
 //
 //	GOROUTINE          OWNS                     ENDS
 //	Run                the current term         when its ctx is done

@@ -1,10 +1,14 @@
-// Package liveness judges whether nodes are alive, and stores that in the node objects.
+// Package liveness detects failed nodes, and stores the status of each node in its node object. Every manager runs a
+// [Monitor].
 //
-// Every request of a node is a heartbeat (ledger.go). Followers relay heartbeats, and the acknowledgements that come with
-// them, to the leader (relay.go), which checks the leases (dead_nodes.go). A follower that cannot reach the leader ends its
-// sessions only if other managers can (cutoff.go). Large clusters have a longer heartbeat period (heartbeat_period.go). Before the
-// leader marks a node as down it probes the host (probe.go), so that a restart of the daemon does not move tasks. Afterwards only
-// the reports of the node's witness show that its tasks run on (witness.go).
+// Every request of a node counts as a heartbeat (ledger.go). Followers relay the heartbeats, and the acknowledgements
+// that come with them, to the leader (relay.go). The leader checks whether the nodes' leases have expired
+// (dead_nodes.go). A follower that cannot reach the leader ends its sessions only if other managers can reach it
+// (cutoff.go). Large clusters have a longer heartbeat period (heartbeat_period.go).
+//
+// Before the leader marks a node as down, it probes the host (probe.go), so that a restart of the daemon does not move
+// tasks. Once the node is down, only the reports of its witness process show that its tasks still run (witness.go,
+// package witness).
 package liveness
 
 import (

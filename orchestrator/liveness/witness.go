@@ -8,7 +8,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -50,7 +50,7 @@ func (m *Monitor) handleWitness(ctx context.Context, report protocol.WitnessRepo
 	if n == nil {
 		return reply, rpc.UnknownNode(id)
 	}
-	if !n.Supports(feature.Witness) { // a meshd without one would never end it
+	if !n.Supports(capability.Witness) { // a meshd without one would never end it
 		return reply, rpc.Errorf(errdefs.ErrFailedPrecondition, "node %s has no witness", id)
 	}
 	if m.cfg.Members != nil {
@@ -66,7 +66,7 @@ func (m *Monitor) handleWitness(ctx context.Context, report protocol.WitnessRepo
 // when the control port is blocked or a wrong clock has made the certificates invalid.
 func (m *Monitor) askDaemon(ctx context.Context, n *store.Node, now time.Time) {
 	last := m.ledger.testimonyOf(n.ID)
-	if m.cfg.DaemonResponds == nil || !n.Supports(feature.Witness) || now.Sub(last.at) < 2*protocol.WitnessPeriod {
+	if m.cfg.DaemonResponds == nil || !n.Supports(capability.Witness) || now.Sub(last.at) < 2*protocol.WitnessPeriod {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
@@ -84,7 +84,7 @@ func (m *Monitor) Failed(t *store.Task) bool {
 // runsTasks reports whether the machine of a node that is down still runs its tasks. A response to a probe is no proof, since a router or
 // a hung machine gives one too. It counts only for nodes that cannot give a better one.
 func (c leaseCheck) runsTasks(n *store.Node) bool {
-	if !n.Supports(feature.Witness) {
+	if !n.Supports(capability.Witness) {
 		return c.responds(n)
 	}
 	last := c.testimony(n.ID).at
@@ -96,5 +96,5 @@ func (c leaseCheck) runsTasks(n *store.Node) bool {
 
 // mayRestart reports whether a silent node may only be restarting its meshd.
 func (c leaseCheck) mayRestart(n *store.Node) bool {
-	return c.responds(n) || n.Supports(feature.Witness) && !n.Stopping && c.now.Sub(c.testimony(n.ID).at) <= c.lease
+	return c.responds(n) || n.Supports(capability.Witness) && !n.Stopping && c.now.Sub(c.testimony(n.ID).at) <= c.lease
 }

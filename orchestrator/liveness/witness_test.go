@@ -12,7 +12,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -24,7 +24,7 @@ func (w *testCluster) withWitness() *store.Task {
 	task.Status = swarm.TaskStatus{State: swarm.TaskStateRunning, ContainerStatus: &swarm.ContainerStatus{ContainerID: "c", PID: 7}}
 	w.change(func(tx *store.Tx) {
 		n := *tx.Node("n2")
-		n.DataAddr, n.Description.Engine.Plugins = netip.MustParseAddr("192.0.2.2"), []swarm.PluginDescription{store.Plugin(feature.Witness)}
+		n.DataAddr, n.Description.Engine.Plugins = netip.MustParseAddr("192.0.2.2"), []swarm.PluginDescription{store.Plugin(capability.Witness)}
 		tx.Update(&n)
 		tx.Create(task)
 	})

@@ -1,17 +1,22 @@
-// Package migrate brings the state of any release to the present form, and raises the level of the cluster.
+// Package migrate converts the stored state of earlier releases to the current format, and raises the cluster level
+// (store.Level). The leader runs a [Migrator].
 //
-// Each step is a transaction, so all replicas stay equal and a new leader continues where the last one has stopped. The store cannot
-// migrate when it opens, because the updates in its log name the versions that they are based on.
+// Each step is a transaction, so all replicas stay equal and a new leader continues where the previous one stopped. The
+// store cannot migrate its state when it opens, because each update in the raft log names the object version that it is
+// based on.
 //
-// The steps, in order:
+// The steps run in this order:
 //
 //  1. A cluster of level 1 gets the records of its volumes (level2.go).
-//  2. A cluster below store.Floor rises to it, even if it is held. Managers of the previous release support that level. Older ones halt
-//     with their state intact, and continue when they are upgraded.
-//  3. Files and blocks of level 1 get their own kinds (level2.go).
-//  4. If no hold and no manager prevents it, the cluster rises to store.Capability. The same transaction switches its defaults (level5.go).
-//  5. Its services get the rules for data of that level (level5.go).
-//  6. Their published ports are recorded, so that they stay open. Then the cluster closes new ones by default (level5.go).
+//  2. A cluster below store.Floor rises to that level, even if a user holds its level (label.HoldLevel). Managers of
+//     the previous release support that level. Older managers halt with their state intact, and continue when they are
+//     upgraded.
+//  3. Files and blocked nodes in the format of level 1 become objects of their own kinds (level2.go).
+//  4. The cluster rises to store.Capability, unless a user holds its level or a manager prevents it. The same
+//     transaction gives the cluster the defaults of a new one (level5.go).
+//  5. The services get the data protection rules of that level (level5.go).
+//  6. The published ports of the services are recorded, so that they stay open. The cluster then closes new ports by
+//     default (level5.go).
 package migrate
 
 import (

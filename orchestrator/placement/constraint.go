@@ -1,6 +1,6 @@
 // Package placement decides which nodes a task may run on, using only the node and the
 // task's template: constraints, platforms and privileges. The scheduler uses it to place a
-// task, and the service orchestrator to check whether a task may stay.
+// task, and leader/services to check whether a task may stay.
 package placement
 
 import (

@@ -3,7 +3,7 @@ package placement
 import (
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -12,13 +12,13 @@ func IgnoredLimits(d *swarm.NodeDescription, l *swarm.Limit) (kinds []string) {
 	if l == nil {
 		return nil
 	}
-	if l.MemoryBytes > 0 && store.Supports(d, feature.NoMemoryLimit) {
+	if l.MemoryBytes > 0 && store.Supports(d, capability.NoMemoryLimit) {
 		kinds = append(kinds, "memory")
 	}
-	if l.NanoCPUs > 0 && store.Supports(d, feature.NoCPULimit) {
+	if l.NanoCPUs > 0 && store.Supports(d, capability.NoCPULimit) {
 		kinds = append(kinds, "CPU")
 	}
-	if l.Pids > 0 && store.Supports(d, feature.NoProcessLimit) {
+	if l.Pids > 0 && store.Supports(d, capability.NoProcessLimit) {
 		kinds = append(kinds, "processes")
 	}
 	return kinds

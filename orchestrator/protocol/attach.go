@@ -80,8 +80,8 @@ type Attached struct {
 	// Beside says that the engine's DNS server resolves all names that are not the cluster's. That is
 	// so if the container is also on networks of the engine, or has name servers of its own.
 	Beside bool `json:",omitempty"`
-	// WayOut says that one of these networks has a gateway for the container.
-	WayOut bool `json:",omitempty"`
+	// HasGateway says that one of these networks has a gateway for the container.
+	HasGateway bool `json:"WayOut,omitempty"`
 	// Ports are the ports that the container publishes on its node.
 	Ports []swarm.PortConfig `json:",omitempty"`
 	// Labels are as in AttachRequest. They count only if the managers have forgotten the attachment.

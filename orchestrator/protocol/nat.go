@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/overlay/wellknown"
 )
 
-// NAT says how a router translates the addresses of a node. The node finds that out with a manager; see package locate.
+// NAT says how a router translates the addresses of a node. The node finds that out with a manager; see admission.Locate.
 type NAT string
 
 // The kinds of NAT.

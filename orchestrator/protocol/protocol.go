@@ -21,7 +21,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -200,9 +199,9 @@ type Assignment struct {
 	ServiceName string
 	// Local are the task's networks that the node creates itself (Network.Local).
 	Local []Network `json:",omitempty"`
-	// Beside and WayOut are as in Attached. For a task, they follow from its Local networks.
+	// Beside and HasGateway are as in Attached. For a task, they follow from its Local networks.
 	Beside       bool `json:",omitempty"`
-	WayOut       bool `json:",omitempty"`
+	HasGateway   bool `json:"WayOut,omitempty"`
 	Service      swarm.Annotations
 	Endpoint     *swarm.EndpointSpec `json:",omitempty"`
 	RegistryAuth string              `json:",omitempty"`
@@ -234,11 +233,11 @@ type Assignment struct {
 	// Reload is set until the managers know its result.
 	Reload Reload `json:",omitzero"`
 	// Claim is the one that the managers have. The node reports its own until the two are equal.
-	Claim Claim `json:",omitzero"`
+	Claim PrimaryCheck `json:",omitzero"`
 }
 
-// Claim is the result of checking whether a task is the primary of its service. It is zero before the first check.
-type Claim struct {
+// PrimaryCheck is the result of checking whether a task is the primary of its service. It is zero before the first check.
+type PrimaryCheck struct {
 	Passes bool `json:",omitempty"`
 	// Failure says why the check fails. It quotes no output. Beside Passes, it says why that is not confirmed any more.
 	Failure string `json:",omitempty"`
@@ -399,13 +398,13 @@ type StatusUpdate struct {
 	// Checked and Volumeless are those of store.Task. They are set once a task that is Spared runs.
 	Checked, Volumeless bool `json:",omitempty"`
 	// Marks are those of the volumes that the task writes to, unless its assignment has them. They are set once it starts.
-	Marks mark.Set `json:",omitempty"`
+	Marks VolumeIDs `json:",omitempty"`
 	// Kept has the marks of the kept volumes that the node has found to have data.
-	Kept mark.Set `json:",omitempty"`
+	Kept VolumeIDs `json:",omitempty"`
 	// Digest is that of the running image, if it is from a registry and the task names only a tag.
 	Digest string `json:",omitempty"`
 	// Claim replaces the stored one, unless it is zero.
-	Claim Claim `json:",omitzero"`
+	Claim PrimaryCheck `json:",omitzero"`
 }
 
 // Ack has the revision of each network that the sender's kernel holds.

@@ -2,18 +2,18 @@ package protocol
 
 import "github.com/meshd/meshd/orchestrator/volumes/database"
 
-// PathServers takes a ServerClaim and responds with a ServerReply.
+// PathServers takes a DataLockRequest and responds with a ServerReply.
 const PathServers = "/v1/servers"
 
-// ServerClaim asks whether a task may use storage that nodes share.
-type ServerClaim struct {
+// DataLockRequest asks whether a task may use storage that nodes share.
+type DataLockRequest struct {
 	TaskID string
 	Server database.Server
 	// Mounts has sources that are the same on all nodes.
 	Mounts database.Mounts
 	// Running says that the task has started already.
 	Running bool `json:",omitempty"`
-	// OwnDisk is that of database.Claim.
+	// OwnDisk is that of database.DataLock.
 	OwnDisk bool `json:",omitempty"`
 }
 
@@ -26,7 +26,7 @@ type ServerReply struct {
 }
 
 // Validate implements rpc.Validator.
-func (c ServerClaim) Validate() error {
+func (c DataLockRequest) Validate() error {
 	const maxText = 4096
 	if s := c.Server; len(s.Command)+len(s.Name)+len(s.Dir) > maxText {
 		return invalid("the description of the server has more than %d bytes", maxText)

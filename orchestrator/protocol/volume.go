@@ -4,8 +4,6 @@ import (
 	"regexp"
 	"slices"
 	"time"
-
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // MaxVolumes limits the named volumes that a node reports.
@@ -78,7 +76,7 @@ type TaskVolume struct {
 	Name   string
 	Writes bool `json:",omitempty"`
 	// Mark is that of the only data with which the task may start, or empty.
-	Mark mark.Mark `json:",omitempty"`
+	Mark VolumeID `json:",omitempty"`
 	// Expected says that the node has the task's data, so that the task must not start with a new volume.
 	Expected bool `json:",omitempty"`
 	// Required says that the task waits for that data even if it was lost with the engine's directory.
@@ -102,8 +100,8 @@ type Volume struct {
 	// Empty says that it is in the engine's own directory, and has no files.
 	Empty bool `json:",omitempty"`
 	// Options is a checksum of the driver and its options, or zero if they are unknown. The options may contain passwords.
-	Options uint32    `json:",omitempty"`
-	Mark    mark.Mark `json:",omitempty"`
+	Options uint32   `json:",omitempty"`
+	Mark    VolumeID `json:",omitempty"`
 	// Written is the volume's stamp, or zero if it has none.
 	Written time.Time `json:",omitzero"`
 }

@@ -1,7 +1,9 @@
-// Package stats counts the nodes, services and tasks of the cluster, and measures how long tasks take to start, for metrics.
+// Package stats collects cluster metrics. It counts nodes, services and tasks, and measures how long tasks take to
+// start.
 //
-// A cluster may have 100,000 tasks, so a Recorder does not read all of them for each report. It follows the changes of the store and keeps
-// the counts up to date. There are few nodes and services compared with that: they are read from the store.
+// A cluster may have 100,000 tasks, so a [Recorder] does not read all of them for each report. It follows the changes
+// of the store and keeps the task counts up to date. There are far fewer nodes and services, so it reads those from the
+// store.
 package stats
 
 import (
@@ -10,7 +12,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/stats/histogram"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -28,9 +29,6 @@ type Stats struct {
 	PendingSince time.Time
 	// Scheduling and Start measure the time from the creation of a task until it has a node, and until it runs.
 	Scheduling, Start histogram.Snapshot
-	Backups           []store.BackupSchedule
-	Volumes           Volumes
-	Addresses         []floating.Summary
 }
 
 // Service describes the tasks of a service.
@@ -49,15 +47,7 @@ func (r *Recorder) Stats() Stats {
 	out := Stats{Scheduling: r.scheduling.Snapshot(), Start: r.start.Snapshot()}
 	var services []*store.Service
 	r.store.View(func(v *store.View) {
-		out.Nodes, services, out.Volumes = v.Nodes(), v.Services(), volumesOf(v, time.Now())
-		for _, a := range v.Addresses() {
-			if !a.Pending {
-				out.Addresses = append(out.Addresses, floating.Summarize(v, a, nil))
-			}
-		}
-		if c := v.Cluster(); c != nil {
-			out.Backups = c.Backups
-		}
+		out.Nodes, services = v.Nodes(), v.Services()
 	})
 	r.mu.Lock()
 	defer r.mu.Unlock()

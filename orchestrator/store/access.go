@@ -66,7 +66,7 @@ const (
 	KindLogin Kind = "login"
 )
 
-// Trust gives a role to the holders of certain ID tokens. It is the Parent of their credentials. report.AddTrust explains the fields.
+// Trust gives a role to the holders of certain ID tokens. It is the Parent of their credentials. accessapi.AddTrust explains the fields.
 type Trust struct {
 	swarm.Meta
 	ID, Name, Type, Issuer     string

@@ -70,7 +70,7 @@ var (
 	silenceTable       = declare(traits[*Silence]{})
 	conditionsTable    = declare(traits[*Conditions]{})
 	channelTable       = declare(traits[*Channel]{name: func(c *Channel) string { return c.Name }})
-	claimsTable        = declare(traits[*Claims]{})
+	volumeOwnersTable  = declare(traits[*VolumeOwners]{})
 	originTable        = declare(traits[*Origin]{})
 	credentialTable    = declare(traits[*Credential]{})
 	stackTable         = declare(traits[*Stack]{})

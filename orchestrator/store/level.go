@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 )
 
 // Level numbers the releases of meshd. The capability of a node is the level of its release. The level of the cluster is the
@@ -65,17 +65,17 @@ func (o *Node) CheckVersion() error {
 }
 
 // Plugin returns the entry by which a node lists a feature in its description.
-func Plugin(f feature.Feature) swarm.PluginDescription {
+func Plugin(f capability.Capability) swarm.PluginDescription {
 	return swarm.PluginDescription{Type: "Mesh", Name: string(f)}
 }
 
 // Supports reports whether the node with this description has a feature.
-func Supports(d *swarm.NodeDescription, f feature.Feature) bool {
+func Supports(d *swarm.NodeDescription, f capability.Capability) bool {
 	return slices.Contains(d.Engine.Plugins, Plugin(f))
 }
 
 // Supports reports whether the node has a feature. A nil node has none.
-func (o *Node) Supports(f feature.Feature) bool { return o != nil && Supports(&o.Description, f) }
+func (o *Node) Supports(f capability.Capability) bool { return o != nil && Supports(&o.Description, f) }
 
 // Level returns the level of the cluster.
 func (v *View) Level() Level {
@@ -101,13 +101,13 @@ func (v *View) Require(name string) error {
 	}
 	if v.Level() < Capability {
 		return refuse("%s needs cluster level %d, and the swarm is at level %d: %s", name, Capability, v.Level(),
-			cmp.Or(v.LevelObstacle(Capability), "it is about to rise, try again"))
+			cmp.Or(v.LevelBlocker(Capability), "it is about to rise, try again"))
 	}
 	return nil
 }
 
-// LevelObstacle returns what the administrator has to do so that the cluster rises to a level, or "" if nothing is needed.
-func (v *View) LevelObstacle(to Level) string {
+// LevelBlocker returns what the administrator has to do so that the cluster rises to a level, or "" if nothing is needed.
+func (v *View) LevelBlocker(to Level) string {
 	if v.Level() >= to {
 		return ""
 	}
@@ -133,7 +133,7 @@ func (v *View) managers() []*Node {
 
 // CanRise reports whether nothing keeps the cluster below Capability. members are the IDs of the members of raft.
 func (v *View) CanRise(members []string) bool {
-	if v.Level() >= Capability || v.LevelObstacle(Capability) != "" {
+	if v.Level() >= Capability || v.LevelBlocker(Capability) != "" {
 		return false
 	}
 	managers := v.managers()

@@ -76,7 +76,7 @@ func TestLevelRisesWhenAllManagersSupportIt(t *testing.T) {
 		"member has no node": {free, newManager("b"), "gone", false, ""},
 	} {
 		newTestCluster(t, &c.cluster, newManager("a"), c.other).store.View(func(v *View) {
-			rises, obstacle := v.CanRise([]string{"aid", c.member}), v.LevelObstacle(Capability)
+			rises, obstacle := v.CanRise([]string{"aid", c.member}), v.LevelBlocker(Capability)
 			if rises != c.rises || obstacle != c.obstacle {
 				t.Errorf("%s: rises %v, obstacle %q; want %v and %q", name, rises, obstacle, c.rises, c.obstacle)
 			}

@@ -1,8 +1,10 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
+	"strings"
 	"sync"
 
 	"github.com/fxamacker/cbor/v2"
@@ -141,8 +143,10 @@ func layoutOf(t reflect.Type) *layout {
 			l.meta[f.Name] = true
 			continue
 		}
-		l.fields = append(l.fields, place{f.Name, f.Index})
-		l.byName[f.Name] = f.Index
+		tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		name := cmp.Or(tag, f.Name) // as in a whole object
+		l.fields = append(l.fields, place{name, f.Index})
+		l.byName[name] = f.Index
 	}
 	layouts.Store(t, l)
 	return l

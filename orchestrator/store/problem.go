@@ -239,7 +239,8 @@ type Channel struct {
 	Sent, Failing time.Time `json:",omitzero"`
 	Error         string    `json:",omitempty"`
 
-	// Notices has what the channel has been told, and what it is still owed. Only meshd/notify uses this field and the following ones.
+	// Notices has what the channel has been told, and what it is still owed. Only meshd/features/alerts uses this field and the following
+	// ones.
 	Notices []Notice `json:",omitempty"`
 	// Deployed has the beginning of the last deploy that has become a notice, by stack.
 	Deployed map[string]time.Time `json:",omitempty"`

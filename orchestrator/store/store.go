@@ -4,12 +4,11 @@
 // The objects embed Docker's API types and add fields of their own. Stored objects are
 // immutable. To change one, copy it, change the copy and propose it.
 //
-// A caller reads a view and collects changes in a Tx. Each change contains the version of
-// the object that it is based on (Transact). A Proposer replicates the changes as one
-// Batch, and every manager calls Apply with the same batches in the same order. Apply is
-// total and deterministic: if a base version is outdated or a name already exists, every
-// replica rejects the whole batch with the same error. Watchers receive the changes in the
-// order of the commits.
+// A caller reads a view and collects changes in a Tx. Each change contains the version of the
+// object that it is based on (Transact). A Proposer replicates the changes as one Batch, and every
+// manager calls Apply with the same batches in the same order. Apply is total and deterministic. If
+// a base version is outdated or a name already exists, every replica rejects the whole batch with
+// the same error. Watchers receive the changes in the order of the commits.
 //
 // A transaction also records what it reads, and the leader refuses its batch if any of that has changed (footprint.go). So a rule that
 // spans objects holds if one transaction checks it and makes the change.

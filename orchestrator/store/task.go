@@ -30,8 +30,8 @@ type Task struct {
 	Wanted []netip.Addr `json:",omitempty"`
 	// Beside is set if the container of an attachment needs the DNS server of its engine.
 	Beside bool `json:",omitempty"`
-	// WayOut is set if one of these networks provides a gateway for the container.
-	WayOut bool `json:",omitempty"`
+	// HasGateway is set if one of these networks provides a gateway for the container.
+	HasGateway bool `json:"WayOut,omitempty"`
 	// OldPorts is set if the published ports of an attachment count like Service.OldPorts.
 	OldPorts bool `json:",omitempty"`
 	// Restarts is the number of times that a task of this slot was replaced after it had ended
@@ -72,9 +72,9 @@ type Task struct {
 	// OneOff is set if the task runs a one-off command.
 	OneOff *OneOff `json:",omitempty"`
 	// Serves is set if the task runs a database server on storage that nodes share.
-	Serves *database.Claim `json:",omitempty"`
+	Serves *database.DataLock `json:",omitempty"`
 	// Claim is what its node has last reported about label.Primary. Service.Primary says who gets the connections.
-	Claim protocol.Claim `json:",omitzero"`
+	Claim protocol.PrimaryCheck `json:",omitzero"`
 	// Reload is the last reload of the task, or nil.
 	Reload *Reload `json:",omitempty"`
 	// Exposed are the TCP ports that the image names. The HTTP entry leads requests there.

@@ -143,19 +143,18 @@ func TestUnknownFieldsInSnapshot(t *testing.T) {
 	}
 }
 
-// Patches use the Go names of fields, and whole objects the names in their tags. They must be
-// the same.
-func TestFieldNamesMatchTags(t *testing.T) {
-	for _, k := range kinds() {
-		o, err := newObject(k)
-		if err != nil {
-			t.Fatal(err)
-		}
-		typ := reflect.TypeOf(o).Elem()
-		for _, f := range layoutOf(typ).fields {
-			if tag, _, _ := strings.Cut(typ.FieldByIndex(f.index).Tag.Get("json"), ","); tag != "" && tag != f.name {
-				t.Errorf("%s: field %s has the tag %s", k, f.name, tag)
-			}
-		}
+// The stored name of a field is that in its tag, also in patches.
+func TestRenamedFieldKeepsItsStoredName(t *testing.T) {
+	s := New()
+	apply(t, s, 1, wireChange{Action: Create, Kind: KindTask, Key: "t", Body: encode(t, map[string]any{"ID": "t", "WayOut": true})})
+	if _, snapshot := copyOf(t, s); !s.view.Task("t").HasGateway || !strings.Contains(snapshot, `"WayOut":true`) {
+		t.Errorf("a whole task has lost the field: %s", snapshot)
+	}
+	apply(t, s, 2, wireChange{Action: actionPatch, Kind: KindTask, Key: "t", Base: 1, Body: encode(t, map[string]any{"WayOut": false})})
+	if s.view.Task("t").HasGateway {
+		t.Error("a patch has not changed the field")
+	}
+	if _, known := layoutOf(reflect.TypeFor[Task]()).byName["HasGateway"]; known {
+		t.Error("patches use the Go name of the field")
 	}
 }

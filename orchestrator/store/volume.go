@@ -7,7 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
+	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 // Volume is a named volume on one node. Nodes with a volume of the same name have separate copies.
@@ -35,7 +35,7 @@ type Volume struct {
 	Origin string `json:",omitempty"`
 
 	// Mark identifies this copy on its node. It is empty until the node has reported one.
-	Mark mark.Mark `json:",omitempty"`
+	Mark protocol.VolumeID `json:",omitempty"`
 	// Missing is set while the node does not have the data of Services, and Replaced if it has another volume with this name instead.
 	Missing  bool `json:",omitempty"`
 	Replaced bool `json:",omitempty"`
@@ -148,7 +148,7 @@ type VolumeOp struct {
 	// From is the ID of the node with the valid copies. For a restore or an import it may be gone, empty, or the same as To.
 	From string `json:",omitempty"`
 	// Marks are those of the copies on From. The node reads no volume that has another.
-	Marks mark.Set `json:",omitempty"`
+	Marks protocol.VolumeIDs `json:",omitempty"`
 	// To is the ID of the node that gets the data. It is empty for a backup, and until the scheduler has chosen one.
 	To string `json:",omitempty"`
 	// Rate limits the bytes per second while the tasks run. Zero means the default, and a negative value no limit.
@@ -207,11 +207,12 @@ func (v *View) VolumeOpsOn(name string) []*VolumeOp {
 	return volumeOpTable.in(v).by(volumeByName, name)
 }
 
-// KindClaims is the kind of Claims.
-const KindClaims Kind = "claims"
+// KindVolumeOwners is the kind of VolumeOwners.
+const KindVolumeOwners Kind = "claims"
 
-// Claims records which stacks own the names of volumes, since these outlast their services. Only requests of restricted users write it.
-type Claims struct {
+// VolumeOwners records which stacks own the names of volumes, since these outlast their services. Only requests of restricted users write
+// it.
+type VolumeOwners struct {
 	swarm.Meta
 	// Prefix is what precedes the first underscore. Stacks whose names can collide thus write to the same object.
 	Prefix string
@@ -220,12 +221,12 @@ type Claims struct {
 }
 
 // Kind implements Object.
-func (*Claims) Kind() Kind { return KindClaims }
+func (*VolumeOwners) Kind() Kind { return KindVolumeOwners }
 
 // Key implements Object.
-func (o *Claims) Key() string       { return o.Prefix }
-func (o *Claims) meta() *swarm.Meta { return &o.Meta }
-func (o *Claims) clone() Object     { c := *o; return &c }
+func (o *VolumeOwners) Key() string       { return o.Prefix }
+func (o *VolumeOwners) meta() *swarm.Meta { return &o.Meta }
+func (o *VolumeOwners) clone() Object     { c := *o; return &c }
 
-// Claims returns the claims to the names with a prefix, or nil if there are none.
-func (v *View) Claims(prefix string) *Claims { return claimsTable.in(v).get(prefix) }
+// VolumeOwners returns the claims to the names with a prefix, or nil if there are none.
+func (v *View) VolumeOwners(prefix string) *VolumeOwners { return volumeOwnersTable.in(v).get(prefix) }

@@ -1,4 +1,6 @@
-// Package tasklife defines the order of the states of a task. A task only moves forward. Phase says how one task replaces another.
+// Package tasklife defines the life cycle of a task. It orders the task states, through which a task only moves
+// forward, and provides predicates such as [Ended] and [Wanted]. [Phase] describes the steps by which one task replaces
+// another.
 package tasklife
 
 import (

@@ -8,7 +8,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // Assigned returns what the node of a task has to know of its volumes.
@@ -21,7 +20,7 @@ func Assigned(v *store.View, t *store.Task) (out []protocol.TaskVolume) {
 	for _, name := range Mounted(v, t) {
 		c, op := v.Volume(name, t.NodeID), v.VolumeOp(t.AheadOf)
 		incoming := op != nil && slices.Contains(op.Volumes, name)
-		var want mark.Mark
+		var want protocol.VolumeID
 		var share string
 		if bound(v, s) && irreplaceable(v, c) {
 			want = c.Mark

@@ -9,7 +9,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes/kept"
@@ -151,7 +151,7 @@ func newOwners(v *store.View, op *store.VolumeOp, name string) (out []string) {
 // CheckSource returns an error if the volumes of a move cannot leave their node.
 func CheckSource(v *store.View, op *store.VolumeOp) error {
 	host := nodeName(v, op.From)
-	if n := v.Node(op.From); n != nil && !n.Supports(feature.VolumeOps) {
+	if n := v.Node(op.From); n != nil && !n.Supports(capability.VolumeOps) {
 		return conflict("node %s cannot move volumes, because its meshd has no access to the engine's files", host)
 	}
 	for _, name := range op.Volumes {
@@ -195,7 +195,7 @@ func CheckTarget(v *store.View, op *store.VolumeOp) error {
 	switch {
 	case n == nil:
 		return conflict("node %s is not in the swarm", host)
-	case !n.Supports(feature.VolumeOps):
+	case !n.Supports(capability.VolumeOps):
 		return conflict("node %s cannot receive volumes, because its meshd has no access to the engine's files", host)
 	case op.To == op.From && op.Action == store.MoveVolumes:
 		return conflict("volume %s is already on node %s", op.Volumes[0], host)

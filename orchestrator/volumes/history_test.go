@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // historyRig has the only manager n1, which has just started, and the worker n2. The volume on n1 was last written a day ago.
@@ -22,7 +22,7 @@ type historyRig struct {
 
 func hoursAgo(n time.Duration) time.Time { return time.Now().Add(-n * time.Hour).UTC() }
 
-func stamped(m mark.Mark, at time.Time) protocol.VolumeReport {
+func stamped(m protocol.VolumeID, at time.Time) protocol.VolumeReport {
 	return protocol.VolumeReport{Volumes: []protocol.Volume{{Name: "data", Mark: m, Written: at}}}
 }
 
@@ -135,7 +135,7 @@ func TestManagerReturnsToSnapshot(t *testing.T) {
 		witnessed time.Time
 		advice    string
 	}{
-		"moved since":         {report: stamped(mark.OfInstall(hoursAgo(2)), time.Time{}), advice: "export --node n2 data"},
+		"moved since":         {report: stamped(protocol.VolumeIDOfInstall(hoursAgo(2)), time.Time{}), advice: "export --node n2 data"},
 		"started afresh":      {report: stamped("B", hoursAgo(2)), advice: "export --node n2 data"},
 		"written since":       {witnessed: hoursAgo(2), advice: "OLDER data"},
 		"only an older copy":  {report: stamped("B", hoursAgo(48))},
@@ -153,7 +153,7 @@ func TestManagerReturnsToSnapshot(t *testing.T) {
 				t.Error("the manager waits although all nodes have reported")
 			}
 			r.store.View(func(v *store.View) {
-				if got := Problems(v); (len(got) == 0) != (c.advice == "") || len(got) > 0 && !strings.Contains(got[0].Advice, c.advice) {
+				if got := problemsIn(v); (len(got) == 0) != (c.advice == "") || len(got) > 0 && !strings.Contains(got[0].Advice, c.advice) {
 					t.Errorf("problems %+v, want the advice %q", got, c.advice)
 				}
 			})
@@ -172,7 +172,7 @@ func TestManagerForgetsMoveToItself(t *testing.T) {
 		report.Volumes = []protocol.Volume{{Name: "data.old-1"}, {Name: "data.old-2"}}[:kept+1]
 		r.tell("n1", report)
 		r.store.View(func(v *store.View) {
-			if got := Problems(v); len(got) != 1 || !strings.Contains(got[0].Advice, want) {
+			if got := problemsIn(v); len(got) != 1 || !strings.Contains(got[0].Advice, want) {
 				t.Errorf("problems %+v, want the advice %q", got, want)
 			}
 		})
@@ -188,7 +188,7 @@ func TestPruneSparesWhatManagersForgot(t *testing.T) {
 }
 
 func TestReportWhileTheLogIsReplayed(t *testing.T) {
-	r, moved := newHistoryRig(t), stamped(mark.OfInstall(hoursAgo(2)), time.Time{})
+	r, moved := newHistoryRig(t), stamped(protocol.VolumeIDOfInstall(hoursAgo(2)), time.Time{})
 	var record store.Volume
 	r.do(func(tx *store.Tx) { record = *tx.Volume("data", "n1"); tx.Remove(tx.Volume("data", "n1")) })
 	if _, err := r.inventory().receive(t.Context(), "n2", moved, false); err == nil {
@@ -197,8 +197,10 @@ func TestReportWhileTheLogIsReplayed(t *testing.T) {
 	r.create(&record)
 	r.tell("n2", moved)
 	r.store.View(func(v *store.View) {
-		if got := Problems(v); len(got) == 0 || !strings.Contains(got[0].Advice, "export --node n2 data") {
+		if got := problemsIn(v); len(got) == 0 || !strings.Contains(got[0].Advice, "export --node n2 data") {
 			t.Errorf("problems %+v, want the advice to use the newer copy", got)
 		}
 	})
 }
+
+func problemsIn(v *store.View) []store.Problem { return slices.Collect(maps.Values(Problems(v))) }

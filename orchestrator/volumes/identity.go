@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // LabelFormer is the label of a volume that an operation has set aside. Its value is the former name.
@@ -31,14 +31,14 @@ func lostTo(v *store.View, t *store.Task, c *store.Volume) bool {
 }
 
 // renew makes a record stand for a new volume with the same name, which has backups of its own.
-func renew(c *store.Volume, m mark.Mark) {
+func renew(c *store.Volume, m protocol.VolumeID) {
 	c.Mark, c.Appeared = m, time.Now().UTC()
 	c.Origin, c.Missing, c.Replaced, c.Released, c.Abandoned = "", false, false, false, false
 	c.Written, c.WrittenBefore, c.ReturnedTo, c.NewerOn = time.Time{}, time.Time{}, time.Time{}, ""
 }
 
 // newCopy returns the record of a volume that a node has.
-func newCopy(name string, n *store.Node, m mark.Mark) *store.Volume {
+func newCopy(name string, n *store.Node, m protocol.VolumeID) *store.Volume {
 	c := &store.Volume{Name: name, NodeID: n.ID, Hostname: n.Hostname()}
 	renew(c, m)
 	return c

@@ -12,7 +12,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // identityRig is a cluster whose service db had its data on node n1 before there were marks.
@@ -54,7 +53,7 @@ func (r *identityRig) join(id string) {
 }
 
 // report says that a node has the volume with a mark, or that it has none.
-func (r *identityRig) report(node string, marks ...mark.Mark) protocol.VolumeReply {
+func (r *identityRig) report(node string, marks ...protocol.VolumeID) protocol.VolumeReply {
 	report := protocol.VolumeReport{}
 	for _, m := range marks {
 		report.Volumes = append(report.Volumes, protocol.Volume{Name: "data", Mark: m})
@@ -137,7 +136,7 @@ func TestOnlyTheSameDiskInherits(t *testing.T) {
 	r.do(func(tx *store.Tx) { tx.Remove(tx.Node("n1")) })
 	r.join("n2")
 	for _, c := range []struct {
-		mark mark.Mark
+		mark protocol.VolumeID
 		want string
 	}{{"", "n1 A first"}, {"B", "n1 A first"}, {"A", "n2 A first"}} {
 		if reply := r.report("n2", c.mark); len(reply.Protected) == 0 {

@@ -12,7 +12,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes/kept"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // Only a node sees that a task has written to a volume of its image or to a bind mount. It then reports a kept volume, and the service
@@ -107,7 +106,7 @@ func slotText(t *store.Task) string {
 
 // keep makes the service of a task the owner of the kept volumes that its node has reported. A task that was replaced meanwhile does not
 // take a volume from its successor.
-func (r recorder) keep(t *store.Task, volumes mark.Set) {
+func (r recorder) keep(t *store.Task, volumes protocol.VolumeIDs) {
 	s, watch := r.tx.Service(t.ServiceID), WatchOf(r.tx.View, t)
 	if s == nil {
 		r.keepForRemoved(t, volumes)
@@ -136,7 +135,7 @@ func (r recorder) keep(t *store.Task, volumes mark.Set) {
 }
 
 // keepForRemoved is keep for a task that has written its first data while its service was being removed. That may be deployed again.
-func (r recorder) keepForRemoved(t *store.Task, volumes mark.Set) {
+func (r recorder) keepForRemoved(t *store.Task, volumes protocol.VolumeIDs) {
 	for name := range volumes {
 		v, valid := kept.Parse(name)
 		s := r.tx.ServiceByName(v.Service)

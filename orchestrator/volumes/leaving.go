@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
@@ -20,7 +20,7 @@ func Leaving(v *store.View, c *store.Volume) store.VolumeCause {
 		return ""
 	}
 	n := v.Node(c.NodeID)
-	if !n.Supports(feature.VolumeOps) {
+	if !n.Supports(capability.VolumeOps) {
 		return ""
 	}
 	for _, owner := range c.Services {
@@ -63,7 +63,7 @@ func Unmoved(v *store.View, c *store.Volume) string {
 			return "service " + owner + " may start anywhere without it"
 		}
 	}
-	if why == "" && !v.Node(c.NodeID).Supports(feature.VolumeOps) {
+	if why == "" && !v.Node(c.NodeID).Supports(capability.VolumeOps) {
 		return "meshd on the node has no access to the engine's files"
 	}
 	return why

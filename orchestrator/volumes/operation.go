@@ -6,11 +6,11 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
 	"github.com/meshd/meshd/orchestrator/volumes/kept"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // OpOn returns the operation on a copy that has not ended, or nil if there is none.
@@ -78,7 +78,7 @@ func Create(tx *store.Tx, op *store.VolumeOp) error {
 	if err := Conflict(tx.View, op); err != nil {
 		return err
 	}
-	op.Marks = mark.Set{}
+	op.Marks = protocol.VolumeIDs{}
 	// Two transactions see each other only if they write the same object.
 	for _, name := range op.Volumes {
 		for _, c := range tx.VolumesNamed(name) {
@@ -124,7 +124,7 @@ func Switch(tx *store.Tx, op *store.VolumeOp) error {
 		case op.Action == store.MoveVolumes && from != nil:
 			next.Origin, next.Released = from.Lineage(), from.Released
 		}
-		next.Mark = mark.OfInstall(op.CreatedAt)
+		next.Mark = protocol.VolumeIDOfInstall(op.CreatedAt)
 		if to == nil {
 			tx.Create(&next)
 		} else {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
@@ -20,7 +20,7 @@ func storeWith(t *testing.T, copies ...store.Volume) (*store.Store, *storetest.P
 		for _, id := range []string{"a", "b", "c"} {
 			n := &store.Node{}
 			n.ID, n.Description.Hostname = id, id
-			n.Description.Engine.Plugins = append(n.Description.Engine.Plugins, store.Plugin(feature.VolumeOps))
+			n.Description.Engine.Plugins = append(n.Description.Engine.Plugins, store.Plugin(capability.VolumeOps))
 			tx.Create(n)
 		}
 		for _, c := range copies {

@@ -6,7 +6,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
@@ -15,7 +15,8 @@ func TestOnlyStartingTasksKeepAMoveOnADrainedNode(t *testing.T) {
 	for state, want := range map[swarm.TaskState]bool{swarm.TaskStateStarting: false, swarm.TaskStateRunning: true} {
 		cluster, node, service, task := &store.Cluster{Level: store.Capability, PinsVolumes: true}, &store.Node{}, &store.Service{}, &store.Task{SpecVersion: 1}
 		cluster.ID, node.ID, service.ID, task.ID = "c", "to", "s", "t"
-		node.Spec.Availability, node.Description.Engine.Plugins = swarm.NodeAvailabilityDrain, []swarm.PluginDescription{store.Plugin(feature.VolumeOps)}
+		node.Spec.Availability = swarm.NodeAvailabilityDrain
+		node.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(capability.VolumeOps)}
 		service.Spec.Name, service.Spec.Mode.Replicated = "app", &swarm.ReplicatedService{}
 		service.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data"}}}
 		task.ServiceID, task.NodeID, task.Slot, task.Status.State = "s", "to", 1, state

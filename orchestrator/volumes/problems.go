@@ -3,6 +3,7 @@ package volumes
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -10,49 +11,59 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Problem is a volume that does not have the data which its services expect.
-type Problem struct {
-	Says, Advice string
-	// Harmless is set if it may be what the user wants.
-	Harmless bool
-	// Copy is missing, or separate from the data. Services has the names of the services that use it, the owners first.
-	Copy     *store.Volume
-	Services []string
-}
-
-// Problems returns the volumes that are missing, and those that are split between services which should share them.
-func Problems(v *store.View) (out []Problem) {
-	l, seen := NewLocator(v), map[string]bool{}
+// Problems returns the copies that are missing, and those that are separate from the data that their services should share. The effects
+// name the services that use a copy, the owners first. A note may be what the user wants.
+func Problems(v *store.View) map[*store.Volume]store.Problem {
+	l, seen, out := NewLocator(v), map[string]bool{}, map[*store.Volume]store.Problem{}
 	for _, c := range v.Volumes() {
 		if c.Missing {
-			p := lossOf(v, c)
-			p.Harmless = !anchors(v, c) && len(l.sharers(c.Name)) == 0
-			for _, s := range l.sharers(c.Name) {
-				if !slices.Contains(p.Services, s.Spec.Name) {
-					p.Services = append(p.Services, s.Spec.Name)
-				}
-			}
-			out = append(out, p)
+			out[c] = l.missing(c)
 		} else if !seen[c.Name] && !c.Remote && anchors(v, c) && len(v.VolumesNamed(c.Name)) > 1 {
 			seen[c.Name] = true
-			out = append(out, l.splits(c.Name)...)
+			maps.Copy(out, l.splits(c.Name))
 		}
 	}
 	return out
 }
 
-func lossOf(v *store.View, c *store.Volume) Problem {
+func (l Locator) missing(c *store.Volume) store.Problem {
+	users, sharers := slices.Clone(c.Services), l.sharers(c.Name)
+	for _, s := range sharers {
+		if !slices.Contains(users, s.Spec.Name) {
+			users = append(users, s.Spec.Name)
+		}
+	}
+	p := store.Problem{
+		Severity: store.SeverityError, Cause: Loss(c) + "; it had the data of " + strings.Join(c.Services, ", "),
+		Advice: adviceAfterLoss(l.view, c), Effects: lackOf(c, users),
+	}
+	if !anchors(l.view, c) && len(sharers) == 0 {
+		p.Severity = store.SeverityNote
+	}
+	return p
+}
+
+func lackOf(c *store.Volume, services []string) (out []store.Effect) {
+	for _, name := range services {
+		out = append(out, store.Effect{
+			Subject: store.Subject{Kind: store.KindService, Name: name}, Says: name + " lacks the data of volume " + c.Name,
+		})
+	}
+	return out
+}
+
+func adviceAfterLoss(v *store.View, c *store.Volume) string {
 	backup := ""
 	if b := NewestBackup(v, c); b.ID != "" {
 		backup = "the backup of " + b.Time.Format(time.RFC3339)
 	}
-	return Problem{Copy: c, Services: slices.Clone(c.Services), Says: Loss(c) + "; it had the data of " + strings.Join(c.Services, ", "), Advice: LossAdvice(v, c, backup)}
+	return LossAdvice(v, c, backup)
 }
 
 // splits describes the copies of a volume whose services do not see the data of its owner. Of two that could join each other, the
 // newer one is the problem.
-func (l Locator) splits(name string) (out []Problem) {
-	v := l.view
+func (l Locator) splits(name string) map[*store.Volume]store.Problem {
+	v, out := l.view, map[*store.Volume]store.Problem{}
 	for _, c := range v.VolumesNamed(name) {
 		users := boundUsers(v, c)
 		others := slices.DeleteFunc(slices.Clone(l.ownedCopies(name)), func(o *store.Volume) bool { return o == c || !anchors(v, o) })
@@ -65,14 +76,16 @@ func (l Locator) splits(name string) (out []Problem) {
 			continue
 		}
 		names := serviceNames(v, users)
-		p := Problem{Copy: c, Services: names, Says: fmt.Sprintf("volume %s is split: the copy of %s on node %s is separate from that of %s on node %s",
-			name, strings.Join(names, ", "), c.Hostname, strings.Join(to.Services, ", "), to.Hostname)}
-		if p.Harmless = target == nil; p.Harmless {
+		p := store.Problem{Severity: store.SeverityWarning, Effects: lackOf(c, names)}
+		p.Cause = fmt.Sprintf("volume %s is split: the copy of %s on node %s is separate from that of %s on node %s",
+			name, strings.Join(names, ", "), c.Hostname, strings.Join(to.Services, ", "), to.Hostname)
+		if target == nil {
+			p.Severity = store.SeverityNote
 			p.Advice = "their placement keeps them apart; if they should see the same files, let them run on one node"
 		} else {
 			p.Advice = fmt.Sprintf("if that is intended, keep them apart with constraints; to let all use the copy on %s and leave the other on its disk: %s", to.Hostname, l.joinCommand(c, to))
 		}
-		out = append(out, p)
+		out[c] = p
 	}
 	return out
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // Record makes the services of tasks that have started the owners of their volumes, on the nodes of these tasks. It ignores other tasks.
@@ -89,7 +88,7 @@ func newRecorder(tx *store.Tx) recorder {
 }
 
 // own makes a service an owner of volumes on a node, and of no other copies of them.
-func (r recorder) own(service string, names []string, nodeID string, marks mark.Set) {
+func (r recorder) own(service string, names []string, nodeID string, marks protocol.VolumeIDs) {
 	n := r.tx.Node(nodeID)
 	if n == nil {
 		return
@@ -115,7 +114,7 @@ func (r recorder) own(service string, names []string, nodeID string, marks mark.
 }
 
 // identify stores the mark with which a task has started. It is newer than that of the node's last report.
-func (r recorder) identify(c *store.Volume, m mark.Mark) {
+func (r recorder) identify(c *store.Volume, m protocol.VolumeID) {
 	v := r.tx.View
 	switch {
 	case m == "" || !m.Valid() || c.Remote:

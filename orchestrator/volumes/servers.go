@@ -27,7 +27,7 @@ const claimsPerSecond, claimsBurst = 50, 200
 func Servers(s *store.Store, p store.Proposer, barrier func(context.Context) error) http.HandlerFunc {
 	limit := rpc.NewRateLimiter(claimsPerSecond, claimsBurst)
 	var turn sync.Mutex // it only saves attempts
-	return rpc.Handler(func(ctx context.Context, in protocol.ServerClaim) (reply protocol.ServerReply, err error) {
+	return rpc.Handler(func(ctx context.Context, in protocol.DataLockRequest) (reply protocol.ServerReply, err error) {
 		node := rpc.Peer(ctx).NodeID
 		err = limit.Wait(ctx, node, 1)
 		// Another manager may store a claim at the same time. So a claim holds only if it still has no rival once it is stored.
@@ -48,7 +48,7 @@ func Servers(s *store.Store, p store.Proposer, barrier func(context.Context) err
 }
 
 // claimServer stores the claim of a task, or withdraws it and names the holder.
-func claimServer(tx *store.Tx, nodeID string, in protocol.ServerClaim) (reply protocol.ServerReply, _ error) {
+func claimServer(tx *store.Tx, nodeID string, in protocol.DataLockRequest) (reply protocol.ServerReply, _ error) {
 	t := tx.Task(in.TaskID)
 	if t == nil || t.NodeID != nodeID {
 		return reply, conflict("the task is not assigned to this node")
@@ -69,7 +69,7 @@ func claimServer(tx *store.Tx, nodeID string, in protocol.ServerClaim) (reply pr
 		return reply, nil
 	}
 	next := *t
-	next.Serves = &database.Claim{Server: in.Server, Data: fmt.Sprintf("%.16x", sha256.Sum256([]byte(data))), OwnDisk: in.OwnDisk}
+	next.Serves = &database.DataLock{Server: in.Server, Data: fmt.Sprintf("%.16x", sha256.Sum256([]byte(data))), OwnDisk: in.OwnDisk}
 	for o := range tx.EachTask() {
 		sameReplica := o.ServiceID == t.ServiceID && o.Slot == t.Slot && (t.Slot > 0 || o.NodeID == nodeID)
 		same := o.ID != t.ID && o.Serves != nil && o.Serves.Data == next.Serves.Data && (sameReplica || o.Serves.Sole() && next.Serves.Sole())

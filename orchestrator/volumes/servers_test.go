@@ -26,7 +26,7 @@ func TestClaimOutlastsPartition(t *testing.T) {
 		"after its lease":   {node: "n1", fenced: true},
 		"on a removed node": {node: "gone"},
 	} {
-		task := &store.Task{Serves: &database.Claim{}, Fenced: c.fenced, Lease: c.lease}
+		task := &store.Task{Serves: &database.DataLock{}, Fenced: c.fenced, Lease: c.lease}
 		task.NodeID, task.Status.State = c.node, swarm.TaskStateRunning
 		r.store.View(func(v *store.View) {
 			if got := MayServe(v, task); got != c.want {
@@ -54,7 +54,9 @@ func TestSecondReplicaOnSharedStorage(t *testing.T) {
 			task.DesiredState, task.Status.State = swarm.TaskStateRunning, swarm.TaskStateReady
 			r.do(func(tx *store.Tx) { tx.Create(task) })
 			r.do(func(tx *store.Tx) {
-				claim := protocol.ServerClaim{TaskID: id, Server: c.server, Mounts: database.Mounts{"/data": "plugin:kv"}, OwnDisk: c.ownDisk && i == 0}
+				claim := protocol.DataLockRequest{
+					TaskID: id, Server: c.server, Mounts: database.Mounts{"/data": "plugin:kv"}, OwnDisk: c.ownDisk && i == 0,
+				}
 				if reply, err := claimServer(tx, "n1", claim); err != nil || (reply.Holder != "") != (c.waits && i > 0) {
 					t.Errorf("%s: the %s task gets %+v, %v", name, id, reply, err)
 				}

@@ -33,7 +33,7 @@ func missing(v *store.View, s *store.Service) (out []string) {
 	}
 	for _, copies := range h.Volumes {
 		if lostTo(v, t, copies[0]) {
-			out = append(out, "the task will wait, because "+Loss(copies[0])+": "+lossOf(v, copies[0]).Advice)
+			out = append(out, "the task will wait, because "+Loss(copies[0])+": "+adviceAfterLoss(v, copies[0]))
 		}
 	}
 	return out

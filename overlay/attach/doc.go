@@ -14,7 +14,7 @@
 //	if err != nil {
 //		return err
 //	}
-//	return driver.Run(ctx)
+//	return driver.Run(ctx, nil)
 //
 // Start the driver before you call the engine's API. An engine that is starting waits for its drivers, and does not answer
 // until then. Keep Config.Dir as long as the engine has networks of this driver, since the engine describes each network

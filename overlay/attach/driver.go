@@ -42,10 +42,9 @@ type Config struct {
 	Dir string
 	// RequireTask refuses containers without the option mesh.task. The engine chooses their addresses, without knowing the cluster's.
 	RequireTask bool
-	// Confiner, Router and Watcher are optional.
+	// Confiner and Router are optional.
 	Confiner Confiner
 	Router   Router
-	Watcher  Watcher
 	Logger   *slog.Logger
 }
 
@@ -77,6 +76,7 @@ const (
 
 // Driver is the remote network driver.
 type Driver struct {
+	watcher  Watcher
 	cfg      Config
 	store    *store
 	listener net.Listener
@@ -109,8 +109,9 @@ func New(cfg Config) (*Driver, error) {
 }
 
 // Run serves the engine until ctx ends, and removes the socket, since the engine waits long for a socket that
-// does not answer.
-func (d *Driver) Run(ctx context.Context) error {
+// does not answer. watcher may be nil.
+func (d *Driver) Run(ctx context.Context, watcher Watcher) error {
+	d.watcher = watcher
 	server := &http.Server{Handler: d.Handler(), ReadHeaderTimeout: 10 * time.Second}
 	defer d.waiting.Wait()
 	defer close(d.stopped)

@@ -110,8 +110,8 @@ func (d *Driver) redirect(e endpoint) error {
 }
 
 func (d *Driver) announce(e endpoint) {
-	if d.cfg.Watcher != nil {
-		d.cfg.Watcher.NamespaceChanged(e.TaskID)
+	if d.watcher != nil {
+		d.watcher.NamespaceChanged(e.TaskID)
 	}
 }
 

@@ -4,12 +4,12 @@ package floating
 const maxLead = 1 << 16
 
 // Newer reports whether c replaces another claim.
-func (c Claim) Newer(than Claim) bool {
+func (c Ownership) Newer(than Ownership) bool {
 	return c.Term > than.Term || c.Term == than.Term && c.Node > than.Node
 }
 
 // Bounded returns a claim that another node has sent, with a term that is not absurdly far beyond the known one.
-func (c Claim) Bounded(known Claim) Claim {
+func (c Ownership) Bounded(known Ownership) Ownership {
 	c.Term = min(c.Term, known.Term+maxLead)
 	return c
 }

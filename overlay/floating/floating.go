@@ -1,8 +1,11 @@
-// Package floating describes addresses that one of several nodes holds. Managers say who may hold an address. The candidates decide
-// among themselves who does, so that it moves without a quorum.
+// Package floating defines the types for floating IPs. A floating IP is an address that one of several nodes holds at a
+// time. Managers choose the candidate nodes. The candidates elect the owner among themselves (package elect), so that
+// the address can fail over without a quorum of managers. Package announce configures the address on the owner.
 //
-// The witness must be reachable through the interface of the address. If it fails together with all other candidates, the last node gives
-// the address up. Nodes that a switch isolates from each other agree on one holder only if their gateway answers pings.
+// A node checks its own connectivity by probing a witness, which is its gateway by default. The witness must be
+// reachable through the interface of the address. If the witness fails together with all other candidates, the last
+// node releases the address. Nodes that a switch isolates from each other agree on one owner only if their gateway
+// answers pings.
 package floating
 
 import (
@@ -37,7 +40,7 @@ type Address struct {
 	// that is not listed hands the address over as soon as a candidate can take it.
 	Candidates []string `json:",omitempty"`
 	// Last is the newest claim that the managers know. The candidates may know a newer one.
-	Last Claim `json:",omitzero"`
+	Last Ownership `json:",omitzero"`
 	// MoveTo asks the holder of Last to hand the address to this node. A new holder ends the request.
 	MoveTo string `json:",omitempty"`
 }
@@ -53,8 +56,8 @@ func (a Address) HookTime() time.Duration {
 // HookDelay returns how much longer than by default the hook may take. Whatever waits for a hook adds it.
 func (a Address) HookDelay() time.Duration { return max(0, a.HookTime()-DefaultHookTimeout) }
 
-// Claim says that a node has taken an address.
-type Claim struct {
+// Ownership says that a node has taken an address.
+type Ownership struct {
 	Node string
 	// Term grows with each change of the holder.
 	Term uint64
@@ -65,7 +68,7 @@ type Status struct {
 	// ID is that of the Address.
 	ID string
 	// Claim is the newest one that the node knows.
-	Claim Claim `json:",omitzero"`
+	Claim Ownership `json:",omitzero"`
 	// Holds says that this node answers for the address: it has announced it, or the hook has succeeded.
 	Holds bool `json:",omitempty"`
 	// Reason says why this node took the address.

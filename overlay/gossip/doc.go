@@ -1,6 +1,6 @@
-// Package gossip detects which nodes are currently unreachable. It knows nothing of networks or endpoints, which only managers
-// define. Its result has one use: this node immediately removes a dead node's endpoints from its load balancers and DNS, without
-// asking a manager, and restores them when the node returns.
+// Package gossip detects which nodes are currently unreachable. It knows nothing of networks or endpoints, which only
+// managers define. This node uses the result for only one purpose. It immediately removes a dead node's endpoints from
+// its load balancers and DNS, without asking a manager, and restores them when the node returns.
 //
 // Each node watches the next two in ID order. The two watchers of a node take turns, so that it is probed twice a second. A probe
 // is a TCP handshake that only the peer's kernel notices (watch.go, prober.go). The cost per node does not grow with the cluster.
@@ -13,8 +13,9 @@
 // checks each node that memberlist considers dead. All packets are encrypted (AES-256-GCM) with keys that managers give only to
 // members (SetKeys). No port is opened before the first key arrives. The seeds are the nodes that the managers list.
 //
-// Nodes whose port never accepted a connection from this node count as alive, since a filter or NAT may block
-// the port. If most nodes seem dead at once, none are taken out of service. They are only doubted (down.go).
+// Nodes whose port never accepted a connection from this node count as alive, since a filter or NAT may block the port.
+// If most nodes seem dead at once, none are taken out of service. [Gossip.Doubted] only reports them as unresponsive,
+// because the fault may be this node's (down.go).
 //
 // The port also carries direct messages between members, by which they agree on floating addresses (direct.go).
 //

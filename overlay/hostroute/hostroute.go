@@ -1,4 +1,5 @@
-// Package hostroute classifies the routes of a machine, for the overlay and for the allocation of subnets.
+// Package hostroute recognises the routes of a machine that are too wide to show which addresses are in use. The
+// overlay, the subnet allocator and the doctor command share this rule.
 package hostroute
 
 import "net/netip"

@@ -1,5 +1,8 @@
-// Package object has the kinds of objects that the overlay keeps in the kernel: devices, routes, rules, programs and entries of maps.
-// It reads them, computes the changes to a wanted Set, and applies those in a safe order. Package overlay decides which ones are wanted.
+// Package object models the overlay's kernel state as a set of objects, such as devices, routes, rules, eBPF programs
+// and map entries. Package overlay decides which objects are desired, and lists them in a [Set].
+//
+// [Kernel.Read] returns the current objects. [Diff] computes the changes from those to the desired ones, in a safe
+// order, and [Kernel.Do] applies each change.
 package object
 
 import "slices"

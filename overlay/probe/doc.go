@@ -1,9 +1,10 @@
-// Package probe finds out which packets arrive at other nodes.
+// Package probe tests the connectivity between nodes. It finds out which kinds and sizes of packets arrive.
 //
-// Direct tests frames without encapsulation, which an eBPF program sends back.
+// [Direct] tests whether frames arrive without encapsulation. An eBPF program on the peer sends them back.
 //
-// A Responder tests the tunnel and WireGuard. Each node has one. It responds to the requests of known peers, and Exchange sends requests
-// to theirs. Both take the way of containers' packets, but no container can send or receive them.
+// Each node has a [Responder], which tests the VXLAN tunnel and WireGuard. It responds to the requests of known peers,
+// and [Responder.Exchange] sends requests to them. Requests and responses take the same path as the packets of
+// containers, but no container can send or receive them.
 //
 //	REQUEST                              RESPONSE
 //	a small packet                       a small packet

@@ -1,5 +1,8 @@
-// Package sockdiag asks the kernel for sockets, and tickles or destroys them, see sock_diag(7). The tables below /proc have the same
-// information, but each reading searches all connections of the host, which takes milliseconds.
+// Package sockdiag lists and destroys the sockets of a network namespace with sock_diag(7). It can also probe TCP
+// connections and turn on their keepalive.
+//
+// The tables in /proc have the same information, but each read scans all connections of the host, which takes
+// milliseconds.
 package sockdiag
 
 import (

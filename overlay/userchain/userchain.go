@@ -1,15 +1,18 @@
-// Package userchain finds the rules in iptables' chain DOCKER-USER that treat tasks in another way than they treated Docker's containers.
+// Package userchain finds the rules in the iptables chain DOCKER-USER that treat meshd's tasks differently from
+// Docker's containers.
 //
-// Docker calls the chain from FORWARD, for every packet from and to a container. Here it sees other packets:
+// Docker calls the chain from FORWARD, for every packet from and to a container. Under meshd, the chain sees different
+// packets:
 //
-//   - Of a connection to a published port, it sees only the first packet. It does so in INPUT, when that still has the address of the node
-//     and the published port.
-//   - A task's own connections pass FORWARD, but from another device and another subnet.
-//   - Packets between tasks do not pass it.
+//   - It sees only the first packet of a connection to a published port. It sees that packet in INPUT, while the
+//     destination is still the node's address and the published port.
+//   - A task's outbound connections pass through FORWARD, but come from another device and another subnet.
+//   - Packets between tasks do not pass through the chain.
 //
-// The package follows each kind of packet through the chains, once as under Docker and once as here. It decides the conditions about the
-// container, and leaves open those about the other machine. A rule differs if it remains in only one of the two outcomes. The package only
-// reads text, so that meshctl can judge services that do not run yet.
+// The package traces each kind of packet through the chains, once as under Docker and once as under meshd. It evaluates
+// the conditions on the container, and leaves the conditions on the remote machine open. A rule differs if it remains
+// in only one of the two results. The package works only on the text of the rules, so that meshctl can check services
+// that do not run yet.
 package userchain
 
 import (

@@ -1,13 +1,14 @@
-// Package vpn is the gateway through which devices with a stock WireGuard client reach overlay networks.
+// Package vpn implements the gateway through which devices with a stock WireGuard client reach overlay networks.
 //
-// The gateway is a network namespace on one node. To the overlay it is a container that routes a range, so load balancing, policy,
-// encryption and waking need no second implementation.
+// The gateway is a network namespace on one node. The overlay treats it as a container that routes an address range. So
+// load balancing, network policy, encryption and the waking of sleeping services need no second implementation.
 //
 //	device ══ UDP port of the node ══► mesh-vpn-wg ─► vpnfilter ─┬─► eth0, eth1, …   tasks and virtual IPs
 //	                                                             └─► mesh-vpn        the node's resolver and HTTP proxy
 //
-// A client never learns of a new route, and subnets come and go. So it calls aliases in one lasting range, which the gateway translates.
-// Its own address is never translated. A process holds the namespace, so packets flow while meshd restarts.
+// A client never learns of new routes, but the cluster's subnets change. So the client connects to alias addresses in
+// one fixed range, which the gateway translates. The client's own address is never translated. A separate process keeps
+// the namespace open, so packets flow while meshd restarts.
 package vpn
 
 import (

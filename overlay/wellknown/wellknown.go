@@ -1,4 +1,5 @@
-// Package wellknown has the default port numbers, marks of packets, and the addresses of multicast. It has no dependencies, so that the data plane and the control plane can import it.
+// Package wellknown defines the default port numbers, the packet marks and the addresses for multicast. It has no
+// dependencies, so that both the data plane and the control plane can import it.
 package wellknown
 
 // The ports between nodes are those of Docker Swarm and of WireGuard's own tools.

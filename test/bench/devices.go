@@ -12,7 +12,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/devices/devicesapi"
 )
 
 // plainTunnel runs on the entry, with the wireguard-go that meshd has inside. It prints the file for a client that calls $1.
@@ -60,9 +60,10 @@ func benchDevices(ctx context.Context, l *lab.Lab, o netOptions) (err error) {
 	for i := range 999 {
 		b.step(func() error {
 			key := base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "%032d", i))
-			req := report.AddDevice{Name: fmt.Sprint("d", i), PublicKey: key, Networks: []string{"net"}}
+			req := devicesapi.AddDevice{Name: fmt.Sprint("d", i), PublicKey: key, Networks: []string{"net"}}
 			req.Life = time.Hour
-			return meshapi.New(b.api).Post(ctx, report.DevicesPath, req, nil)
+			_, err := devicesapi.Add.Call(ctx, meshapi.New(b.api), req)
+			return err
 		})
 	}
 	b.compare(ctx, t, "1,000 devices")

@@ -33,7 +33,7 @@ step_units() {
 	tests -p "$(nproc)" $(without_labs ./...)
 }
 # all end-to-end tests with their repetitions, and upgrades from earlier releases
-step_e2e() { tests -p 1 -parallel 2 ./test/suites/e2e/... ./test/suites/dashboard ./test/suites/migration; }
+step_e2e() { tests -p 1 -parallel 2 ./test/suites/e2e/... ./test/suites/dashboard ./test/suites/swarmimport; }
 # clusters on Engine 20.10 and on that of Debian's testing suite
 step_engines() {
 	for engine in old-engine debian-engine; do tests -parallel 2 ./test/suites/e2e -run '^Test(Cluster|Names|Ports|WaysOut)$'; done
@@ -70,31 +70,31 @@ step_sites() { e2e Sites -e2e.sites.seeds="$(size 2 50)"; }
 # databases through 200 faults, transfers through power cuts, and 60 mistakes of an operator
 step_drills() {
 	test/tools/setup.sh disks
-	tests ./test/suites/apps -v -skip 'Absence|Blackout|Machines|Troubles|Results|Primary|Recipes' \
+	tests ./test/suites/databases -v -skip 'Absence|Blackout|Machines|Troubles|Results|Primary|Recipes' \
 		-apps.faults="$(size 15 200)" -apps.every-cut="$(size false true)" -apps.steps="$(size 8 60)"
 }
 # the name of a database follows its primary through 50 faults of PostgreSQL and 14 of Redis
 step_primary() {
 	need build/apps/patroni.tar
-	tests ./test/suites/apps -v -parallel "$(size 3 1)" -run 'Primary|Recipes' -apps.failovers="$(size 14 0)"
+	tests ./test/suites/databases -v -parallel "$(size 3 1)" -run 'Primary|Recipes' -apps.failovers="$(size 14 0)"
 }
 # a database keeps one writer and its data while machines are cloned, rolled back and renumbered 100 times
-step_machines() { tests ./test/suites/apps -v -parallel 2 -run Machines -apps.changes="$(size 13 50)"; }
+step_machines() { tests ./test/suites/databases -v -parallel 2 -run Machines -apps.changes="$(size 13 50)"; }
 # problems tell of 60 random troubles, and all agree on the results of random deploys
-step_troubles() { tests ./test/suites/apps -v -parallel 7 -run 'Troubles|Results' -apps.troubles="$(size 7 60)"; }
+step_troubles() { tests ./test/suites/databases -v -parallel 7 -run 'Troubles|Results' -apps.troubles="$(size 7 60)"; }
 # no call fails while meshd is away, for 50 seeds and up to ten minutes
-step_absence() { tests ./test/suites/apps -v -parallel 4 -run Absence; }
+step_absence() { tests ./test/suites/databases -v -parallel 4 -run Absence; }
 # a whole cluster loses power, and its disks lose what was not synced
 step_blackout() {
 	test/tools/setup.sh disks
-	tests ./test/suites/apps -v -run Blackout
+	tests ./test/suites/databases -v -run Blackout
 }
 # volumes on disks that fill up or lose unsynced data, and transfers on a slow link
 step_disks() {
 	test/tools/setup.sh disks
-	tests ./orchestrator/volumes/disk -disk.loop
+	tests ./meshd/features/volumes/disk -disk.loop
 	e2e FullDisk -e2e.full-disk
-	tests ./orchestrator/volumes/mirror -run TestRandomChanges -mirror.seeds "$(size 3 50)"
+	tests ./meshd/features/volumes/mirror -run TestRandomChanges -mirror.seeds "$(size 3 50)"
 	tests ./orchestrator/transport/bulk -run TestSlowLink -v -link.mbit=10 -link.flows=4
 }
 # each kind of trouble gives one problem, one message and one all-clear, and ten minutes of routine work give none
@@ -128,31 +128,31 @@ step_addresses() {
 # an hour of encrypted traffic while keys change
 step_keys() { tests ./test/suites/e2e -v -run TestNetworkCanBeSeen/encryption -e2e.rotating="$(size 3m 1h)"; }
 # a year of certificate renewals with faults
-step_renewals() { tests ./meshd/web/certificates -run TestYear -certificates.day=500ms; }
+step_renewals() { tests ./meshd/features/web/certificates -run TestYear -certificates.day=500ms; }
 # mail arrives at a real server
 step_messages() {
 	conda mailpit build/mailpit
-	tests ./meshd/notify/send -mailpit
+	tests ./meshd/features/alerts/send -mailpit
 }
 # people log in at Glewlwyd, and at imitations of all issuers in the manual
 step_sso() {
 	need build/glewlwyd/usr/bin/glewlwyd
-	tests ./meshd/access/sso -run TestGlewlwyd -glewlwyd "$PWD/build/glewlwyd"
+	tests ./meshd/features/access/sso -run TestGlewlwyd -glewlwyd "$PWD/build/glewlwyd"
 	tests ./test/suites/issuers
 }
 # the HTTP proxy passes each case of h2spec that Go's own server passes
 step_h2spec() {
 	need build/h2spec/h2spec
-	tests ./meshd/web/proxy -run TestH2spec -h2spec "$PWD/build/h2spec/h2spec"
+	tests ./meshd/features/web/proxy -run TestH2spec -h2spec "$PWD/build/h2spec/h2spec"
 }
 # both ends of 100,000 random exchanges see the same with and without the HTTP proxy
 step_exchanges() { tests ./test/suites/proxy; }
 # labels mean the same as in a real Traefik (or TRAEFIK), and HTTPS moves from it without a lost request
 step_traefik() {
 	TRAEFIK=${TRAEFIK:-$(conda traefik build/bench/conda)}
-	tests ./meshd/web/proxy -run 'TestLabels.*Traefik' -traefik.compare="$TRAEFIK"
-	test/suites/migration/traefik.sh
-	MODE=host test/suites/migration/traefik.sh
+	tests ./meshd/features/web/proxy -run 'TestLabels.*Traefik' -traefik.compare="$TRAEFIK"
+	test/suites/swarmimport/traefik.sh
+	MODE=host test/suites/swarmimport/traefik.sh
 }
 # containers are the same as from a real Docker Compose (or COMPOSE)
 step_compose() {
@@ -165,20 +165,20 @@ step_projects() {
 	tests ./test/suites/compose/... -p 1 -v
 }
 # 10,000 cases have the same result in a task as in a plain container
-step_network() { tests ./test/suites/network -v -run LikeDocker -network.scenes="$(size 13 0)"; }
+step_network() { tests ./test/suites/tasknetwork -v -run LikeDocker -network.scenes="$(size 13 0)"; }
 # 1,500 generated chains DOCKER-USER against a container of Docker
-step_rules() { tests ./test/suites/network -v -run DifferingRules -network.rules="$(size 100 1500)"; }
+step_rules() { tests ./test/suites/tasknetwork -v -run DifferingRules -network.rules="$(size 100 1500)"; }
 # an hour beside busy processors, with 1 % of loss, opens no problem
 step_links() { tests ./test/suites/e2e -v -run BusyNodes -links.busy="$(size 2 60)m"; }
 # 100 sequences of calls get the same responses as from Docker Swarm
-step_swarm() { tests ./test/suites/swarm -v; }
+step_swarm() { tests ./test/suites/swarmapi -v; }
 # 10,000 requests get the same responses as from the engine, in versions 29 and 20.10
-step_socket() { tests ./test/suites/socket -v -socket.requests="$(size 500 5000)"; }
+step_socket() { tests ./test/suites/engineapi -v -socket.requests="$(size 500 5000)"; }
 # a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker
 step_migration() {
 	need bin/vm
 	# On the real clock, Docker's gossip takes its slow nodes for dead, and its own routing mesh loses calls.
-	bin/vm -kernel 6.12 -processors 1 -icount -memory 4096 -timeout 40m test/suites/migration/ingress.sh ${NODES:-}
+	bin/vm -kernel 6.12 -processors 1 -icount -memory 4096 -timeout 40m test/suites/swarmimport/ingress.sh ${NODES:-}
 }
 # Debian machines with ufw, firewalld and the like, or those in HOSTS
 step_hosts() { test/suites/hosts/run.sh ${HOSTS:-$(size 'ufw nat' '')}; }

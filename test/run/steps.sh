@@ -9,7 +9,7 @@ skipped=77
 # The commit from which the programs are built, with the changes of the working tree if it has any.
 started_at=$(git describe --always --exclude '*' --dirty="+$(git diff HEAD | cksum | cut -c 1-6)")
 # The suites whose tests start whole clusters. They get steps of their own, since only a few labs can run at once.
-lab_suites=(./test/suites/{e2e,apps,churn,compose,network,swarm,socket,migration,dashboard})
+lab_suites=(./test/suites/{e2e,databases,churn,compose,tasknetwork,swarmapi,engineapi,swarmimport,dashboard})
 
 describe_steps() { awk '/^step_[a-z0-9-]+\(\)/ { sub(/^step_/, ""); sub(/\(.*/, ""); printf "  %-14s %s\n", $0, about } { about = substr($0, 3) }' "$script"; }
 all_steps() { describe_steps | awk '{print $1}'; }

@@ -30,21 +30,21 @@ step_guides() {
 	test/suites/docs/lab.sh ${PAGES:-compose stacks volumes volume-backups http http-access traefik data-path api cluster-backups upgrades}
 }
 # test-full: real databases lose no write in faults
-step_drills() { rest_of ./test/suites/apps -parallel 3; }
+step_drills() { rest_of ./test/suites/databases -parallel 3; }
 # test-full: projects behave as under Docker Compose, and move from it with their data
 step_compose() { rest_of ./test/suites/compose; }
 # test-full: what works in a plain container works in a task
-step_network() { rest_of ./test/suites/network; }
+step_network() { rest_of ./test/suites/tasknetwork; }
 # test-full: the API responds as that of Docker Swarm
-step_swarm() { rest_of ./test/suites/swarm; }
+step_swarm() { rest_of ./test/suites/swarmapi; }
 # test-full: all other requests get the same responses as from the engine
-step_socket() { rest_of ./test/suites/socket; }
+step_socket() { rest_of ./test/suites/engineapi; }
 # test-full: updates lose no call
 step_churn() { rest_of ./test/suites/churn; }
 # test-full: the package is reproducible, and is installed, upgraded, removed and purged
 step_packages() { test/suites/hosts/packages.sh; }
 # test-full: types, tests and bundle of the dashboard's scripts
-step_ui() { meshd/dashboard/ui/check.sh; }
+step_ui() { meshd/features/dashboard/ui/check.sh; }
 # test-full: the data plane on Debian's kernels, and between two virtual machines
 step_kernels() {
 	test/programs/vm/run.sh test
@@ -58,7 +58,7 @@ step_race() {
 	local slow='TasksWithLarge.*|(Log|Status|RequestElement)Limit|RequestSizeLimits|MaxMessage|MapEntries.*AreLimited|OfficialClient|Roles|RolesOnOtherPaths'
 	slow+='|NoRouteShowsAnotherStack|NoFieldIsIgnored|LargeEntriesAreCompacted|ReportsFitRequests|MessageLimitForManyTasks'
 	race_tests -skip "^Test($slow)\$" -p $(($(nproc) * 2)) \
-		./meshd/{membership,api,api/users,node,dataplane,floating/...,notify} ./meshd/web/{proxy/...,redirect,certificates,secrets} ./dns \
+		./meshd/{membership,api,node,dataplane} ./meshd/features/{access,floating/...,alerts,web,web/proxy/...,web/certificates} ./dns \
 		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission/...,agent,logs/...,store,transport/tunnel,liveness}
 }
 # CI: meshctl for macOS and Windows

@@ -26,28 +26,31 @@ bin/vm: go-is-there
 	@test/programs/vm/setup.sh
 	@go build -o $@ ./test/programs/vm
 
-# The images of the drills, test/suites/apps: their client, and PostgreSQL, Redis, etcd, MariaDB and SQLite from this distribution's packages.
-build/apps/client.tar: $(wildcard test/suites/apps/client/*.go) test/suites/apps/images.sh test/tools/images.sh | go-is-there
+# The images of test/suites/databases: its client, and PostgreSQL, Redis, etcd, MariaDB and SQLite from this distribution's packages.
+build/apps/client.tar: $(wildcard test/suites/databases/client/*.go) test/suites/databases/images.sh test/tools/images.sh | go-is-there
 	@echo "building the client of the drills, $@"
-	@go build -buildvcs=false -ldflags='-s -w -buildid=' -o bin/apps-client ./test/suites/apps/client
-	@test/suites/apps/images.sh client bin/apps-client $@
+	@go build -buildvcs=false -ldflags='-s -w -buildid=' -o bin/apps-client ./test/suites/databases/client
+	@test/suites/databases/images.sh client bin/apps-client $@
 
-build/apps/databases.tar: test/suites/apps/images.sh test/suites/apps/witness.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
+build/apps/databases.tar: test/suites/databases/images.sh test/suites/databases/witness.sh \
+		test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@echo "making an image of PostgreSQL, Redis and etcd, $@ (the first time takes a minute or two)"
-	@test/suites/apps/images.sh databases $@
+	@test/suites/databases/images.sh databases $@
 
-build/apps/sql.tar: test/suites/apps/images.sh test/suites/apps/sql.sh test/suites/apps/witness.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
+build/apps/sql.tar: test/suites/databases/images.sh test/suites/databases/sql.sh test/suites/databases/witness.sh \
+		test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@echo "making an image of MariaDB and SQLite, $@"
-	@test/suites/apps/images.sh sql $@
+	@test/suites/databases/images.sh sql $@
 
-build/network/image.tar: test/suites/network/image.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
+build/network/image.tar: test/suites/tasknetwork/image.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@echo "making an image of coturn and WireGuard, $@"
-	@test/suites/network/image.sh $(@D)
+	@test/suites/tasknetwork/image.sh $(@D)
 
 # Only the long run and a benchmark need it.
-build/apps/patroni.tar: examples/postgres/Dockerfile test/suites/apps/patroni.sh test/tools/images.sh test/tools/unpack.sh | go-is-there
+build/apps/patroni.tar: examples/postgres/Dockerfile test/suites/databases/patroni.sh \
+		test/tools/images.sh test/tools/unpack.sh | go-is-there
 	@echo "making an image of Patroni, $@"
-	@test/tools/suite.sh "$$(sed -n 's/^FROM debian:\(.*\)-slim$$/\1/p' $<)" test/suites/apps/patroni.sh $@
+	@test/tools/suite.sh "$$(sed -n 's/^FROM debian:\(.*\)-slim$$/\1/p' $<)" test/suites/databases/patroni.sh $@
 
 # Docker Compose, the reference of test/suites/compose. Debian has its version 2 since Debian 13.
 build/projects/docker-compose: test/tools/unpack.sh
@@ -119,7 +122,7 @@ build/manual/frontend: | go-is-there
 	@install -D -m 644 go.mod $@.mod && cp go.sum $@.sum
 	@go build -mod=mod -modfile=$@.mod -ldflags='-s -w' -o $@ github.com/moby/buildkit/frontend/dockerfile/cmd/dockerfile-frontend
 
-build/manual/internet: test/suites/docs/internet/main.go meshd/access/sso/ssotest/ssotest.go | go-is-there
+build/manual/internet: test/suites/docs/internet/main.go meshd/features/access/sso/ssotest/ssotest.go | go-is-there
 	@go build -o $@ ./test/suites/docs/internet
 
 build/clang/clang-14: test/tools/clang.sh

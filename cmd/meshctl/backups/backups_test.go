@@ -12,7 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/features/backups/cluster"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/test/support/need"
 )
@@ -33,7 +34,7 @@ func TestWriteBackup(t *testing.T) {
 		write func(io.Writer) error
 		want  string
 	}{{fails, "old"}, {text, "new"}} {
-		err := WriteFile(nil, link, c.write)
+		err := terminal.WriteFile(nil, link, c.write)
 		if (err == nil) != (c.want == "new") {
 			t.Error(err)
 		}
@@ -48,16 +49,16 @@ func TestWriteBackup(t *testing.T) {
 		t.Errorf("files: %v, %v", left, err)
 	}
 	var out bytes.Buffer
-	if err := WriteFile(&out, "-", text); err != nil || out.String() != "new" {
+	if err := terminal.WriteFile(&out, "-", text); err != nil || out.String() != "new" {
 		t.Errorf("%q, %v", out.String(), err)
 	}
-	if err := WriteFile(nil, os.DevNull, text); err != nil {
+	if err := terminal.WriteFile(nil, os.DevNull, text); err != nil {
 		t.Error(err)
 	}
 	if info, err := os.Stat(os.DevNull); err != nil || info.Mode().IsRegular() {
 		t.Fatal("a device was replaced by a file")
 	}
-	if err := WriteFile(nil, dir, text); err == nil || !strings.Contains(err.Error(), "is a directory") {
+	if err := terminal.WriteFile(nil, dir, text); err == nil || !strings.Contains(err.Error(), "is a directory") {
 		t.Error(err)
 	}
 }
@@ -86,7 +87,7 @@ func TestWriteBackupInSharedDirectory(t *testing.T) {
 	}
 	defer reader.Close()
 	for _, name := range []string{link, pipe} {
-		err := WriteFile(nil, name, func(w io.Writer) error {
+		err := terminal.WriteFile(nil, name, func(w io.Writer) error {
 			_, err := io.WriteString(w, "secret")
 			return err
 		})
@@ -104,17 +105,17 @@ func TestPassphrase(t *testing.T) {
 	if err := os.WriteFile(file, []byte(" with spaces \r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv(PassphraseVariable, "from the environment")
-	if got, err := (PassphraseOptions{file}).read(true); err != nil || got != " with spaces " {
+	t.Setenv(passphraseVariable, "from the environment")
+	if got, err := (passphraseOptions{file}).read(true); err != nil || got != " with spaces " {
 		t.Errorf("%q, %v", got, err)
 	}
-	if got, err := (PassphraseOptions{}).read(true); err != nil || got != "from the environment" {
+	if got, err := (passphraseOptions{}).read(true); err != nil || got != "from the environment" {
 		t.Errorf("%q, %v", got, err)
 	}
 	if err := os.WriteFile(file, []byte("\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := (PassphraseOptions{file}).read(true); err == nil {
+	if _, err := (passphraseOptions{file}).read(true); err == nil {
 		t.Error("an empty passphrase is accepted")
 	}
 }
@@ -127,24 +128,24 @@ func TestScheduleTarget(t *testing.T) {
 	t.Setenv("AWS_SESSION_TOKEN", "token")
 	t.Setenv("AWS_ACCESS_KEY_ID", "reader")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
-	var b backup.Schedule
-	if err := (ScheduleOptions{}).target("s3://bucket", &b); err == nil || !strings.Contains(err.Error(), "AWS_SECRET_ACCESS_KEY") {
+	var b cluster.Schedule
+	if err := (scheduleOptions{}).target("s3://bucket", &b); err == nil || !strings.Contains(err.Error(), "AWS_SECRET_ACCESS_KEY") {
 		t.Errorf("without a secret key: %v", err)
 	}
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "opensesame")
-	for to, want := range map[string]backup.ObjectStore{
+	for to, want := range map[string]cluster.ObjectStore{
 		"s3://bucket":              {Bucket: "bucket"},
 		"s3://bucket/":             {Bucket: "bucket"},
 		"s3://bucket/a b/ü?c#d%20": {Bucket: "bucket", Folder: "a b/ü?c#d%20"},
 	} {
 		want.Endpoint, want.Region, want.AccessKey, want.SecretKey = "https://s3.eu-west-1.amazonaws.com", "eu-west-1", "reader", "opensesame"
 		want.SessionToken = "token"
-		b = backup.Schedule{}
-		if err := (ScheduleOptions{}).target(to, &b); err != nil || *b.S3 != want || !strings.HasPrefix(to, TargetText(b)) {
+		b = cluster.Schedule{}
+		if err := (scheduleOptions{}).target(to, &b); err != nil || *b.S3 != want || !strings.HasPrefix(to, targetText(b)) {
 			t.Errorf("%s: %+v, %v", to, b.S3, err)
 		}
 	}
-	if err := (ScheduleOptions{}).target("/mnt/s3://x", &b); err != nil || b.Folder != "/mnt/s3://x" {
+	if err := (scheduleOptions{}).target("/mnt/s3://x", &b); err != nil || b.Folder != "/mnt/s3://x" {
 		t.Errorf("%+v, %v", b, err)
 	}
 }

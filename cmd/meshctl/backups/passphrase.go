@@ -9,17 +9,17 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
-// PassphraseOptions contains the flag for the passphrase of a backup.
-type PassphraseOptions struct{ File string }
+// passphraseOptions contains the flag for the passphrase of a backup.
+type passphraseOptions struct{ File string }
 
-// PassphraseVariable is the environment variable with the passphrase of backups.
-const PassphraseVariable = "MESHD_BACKUP_PASSPHRASE"
+// passphraseVariable is the environment variable with the passphrase of backups.
+const passphraseVariable = "MESHD_BACKUP_PASSPHRASE"
 
 // read returns the passphrase: from the file, the environment or a prompt, in this order. For a new one, the prompt asks twice.
-func (o PassphraseOptions) read(fresh bool) (string, error) {
+func (o passphraseOptions) read(fresh bool) (string, error) {
 	var passphrase string
 	var err error
-	switch fromEnv := os.Getenv(PassphraseVariable); {
+	switch fromEnv := os.Getenv(passphraseVariable); {
 	case o.File == "-":
 		var text []byte
 		text, err = input.ReadAtMost(os.Stdin, "the passphrase", input.MaxPassphrase)
@@ -31,7 +31,7 @@ func (o PassphraseOptions) read(fresh bool) (string, error) {
 	case fromEnv != "":
 		passphrase = fromEnv
 	default:
-		const prompt, instead = "Passphrase of the backup: ", "--passphrase-file or $" + PassphraseVariable
+		const prompt, instead = "Passphrase of the backup: ", "--passphrase-file or $" + passphraseVariable
 		if fresh {
 			passphrase, err = terminal.AskTwice(prompt, instead)
 		} else {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"os"
@@ -18,23 +17,24 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/input"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/meshd/features/backups/backupsapi"
+	"github.com/meshd/meshd/meshd/features/backups/cluster"
 	"github.com/meshd/meshd/meshd/report"
 )
 
-// RestoreOptions contains the flags of swarm restore.
-type RestoreOptions struct {
+// restoreOptions contains the flags of swarm restore.
+type restoreOptions struct {
 	Identities                []string
-	Passphrase                PassphraseOptions
-	S3                        S3Options
+	Passphrase                passphraseOptions
+	S3                        s3Options
 	Leave, Force, Check       bool
 	Listen, Advertise, DataIP string
 }
 
-// Restore restores a swarm from a backup, or only checks the file.
-func Restore(ctx context.Context, dockerCLI command.Cli, name string, o RestoreOptions) error {
+// restoreCluster restores a swarm from a backup, or only checks the file.
+func restoreCluster(ctx context.Context, dockerCLI command.Cli, name string, o restoreOptions) error {
 	var file io.Reader = dockerCLI.In()
-	if place, ok := strings.CutPrefix(name, S3Scheme); ok {
+	if place, ok := strings.CutPrefix(name, s3Scheme); ok {
 		var err error
 		if file, err = o.S3.download(ctx, dockerCLI.Err(), place); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
@@ -54,7 +54,7 @@ func Restore(ctx context.Context, dockerCLI command.Cli, name string, o RestoreO
 		return err
 	}
 	if o.Check {
-		info, _, err := backup.Read(plain)
+		info, _, err := cluster.Read(plain)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
@@ -68,42 +68,42 @@ func Restore(ctx context.Context, dockerCLI command.Cli, name string, o RestoreO
 		query.Set("force", "1")
 	}
 	body := &readResult{Reader: plain}
-	answer, err := meshapi.New(dockerCLI.Client()).Send(ctx, http.MethodPost, "/mesh/restore", query, body)
+	resp, err := backupsapi.RestoreCluster.Query(query).Open(ctx, meshapi.New(dockerCLI.Client()), body)
 	if body.err != nil { // the cause, and the daemon has not changed anything
 		return fmt.Errorf("%s: %w", name, body.err)
 	}
 	if err != nil {
 		return err
 	}
-	defer answer.Close()
+	defer resp.Body.Close()
 	var r report.Restored
-	if err := json.NewDecoder(answer).Decode(&r); err != nil {
+	if err := json.NewDecoder(resp.Body).Decode(&r); err != nil {
 		return err
 	}
 	return printRestored(dockerCLI.Out(), r)
 }
 
 // decrypt returns the content of a backup. It asks for what the file needs.
-func (o RestoreOptions) decrypt(name string, file io.Reader) (io.Reader, error) {
-	how, file2, err := backup.Peek(file)
+func (o restoreOptions) decrypt(name string, file io.Reader) (io.Reader, error) {
+	how, file2, err := cluster.Peek(file)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	var with []backup.Identity
+	var with []cluster.Identity
 	switch how {
-	case backup.NotEncrypted:
+	case cluster.NotEncrypted:
 		return file2, nil
-	case backup.WithPassword:
+	case cluster.WithPassword:
 		passphrase, err := o.Passphrase.read(false)
 		if err != nil {
 			return nil, err
 		}
-		id, err := backup.WithPassphrase(passphrase)
+		id, err := cluster.WithPassphrase(passphrase)
 		if err != nil {
 			return nil, err
 		}
 		with = append(with, id)
-	case backup.ForKey:
+	case cluster.ForKey:
 		if len(o.Identities) == 0 {
 			return nil, fmt.Errorf("%s is encrypted for a key: name the file with the private key (--identity)", name)
 		}
@@ -112,7 +112,7 @@ func (o RestoreOptions) decrypt(name string, file io.Reader) (io.Reader, error) 
 			if err != nil {
 				return nil, fmt.Errorf("--identity: %w", err)
 			}
-			ids, err := backup.ParseIdentities(string(text), func() ([]byte, error) {
+			ids, err := cluster.ParseIdentities(string(text), func() ([]byte, error) {
 				passphrase, err := terminal.AskSecret("Passphrase of "+key+": ", "a key without a passphrase")
 				return []byte(passphrase), err
 			})
@@ -122,7 +122,7 @@ func (o RestoreOptions) decrypt(name string, file io.Reader) (io.Reader, error) 
 			with = append(with, ids...)
 		}
 	}
-	plain, err := backup.Decrypt(file2, with...)
+	plain, err := cluster.Decrypt(file2, with...)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
@@ -143,7 +143,7 @@ func (r *readResult) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func printInfo(w io.Writer, i backup.Info) error {
+func printInfo(w io.Writer, i cluster.Info) error {
 	locked := "no"
 	if i.Locked {
 		locked = "yes"

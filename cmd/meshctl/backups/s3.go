@@ -12,19 +12,19 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/meshd/features/backups/cluster"
 )
 
-// S3Scheme is the beginning of files and folders in object stores.
-const S3Scheme = "s3://"
+// s3Scheme is the beginning of files and folders in object stores.
+const s3Scheme = "s3://"
 
-// S3Options contains the flags for object stores.
-type S3Options struct{ Endpoint, Region string }
+// s3Options contains the flags for object stores.
+type s3Options struct{ Endpoint, Region string }
 
-// Folder returns the folder BUCKET/FOLDER. The keys come from the environment, since other users can see the arguments of a program.
-func (o S3Options) Folder(place string) (*backup.ObjectStore, error) {
+// folder returns the folder BUCKET/FOLDER. The keys come from the environment, since other users can see the arguments of a program.
+func (o s3Options) folder(place string) (*cluster.ObjectStore, error) {
 	region := cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")
-	s := &backup.ObjectStore{
+	s := &cluster.ObjectStore{
 		Endpoint: cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3."+region+".amazonaws.com"), Region: region,
 		AccessKey: os.Getenv("AWS_ACCESS_KEY_ID"), SecretKey: os.Getenv("AWS_SECRET_ACCESS_KEY"), SessionToken: os.Getenv("AWS_SESSION_TOKEN"),
 	}
@@ -36,14 +36,14 @@ func (o S3Options) Folder(place string) (*backup.ObjectStore, error) {
 }
 
 // download returns the backup BUCKET/FOLDER/FILE. Without FILE it returns the newest one, and prints its name.
-func (o S3Options) download(ctx context.Context, stderr io.Writer, place string) (io.Reader, error) {
+func (o s3Options) download(ctx context.Context, stderr io.Writer, place string) (io.Reader, error) {
 	bucket, key, _ := strings.Cut(place, "/")
 	dir, name := path.Split(key)
-	from, err := o.Folder(bucket + "/" + dir)
+	from, err := o.folder(bucket + "/" + dir)
 	if err != nil {
 		return nil, err
 	}
-	data, found, err := backup.Download(ctx, *from, name)
+	data, found, err := cluster.Download(ctx, *from, name)
 	switch {
 	case err != nil && name != "" && path.Ext(name) == "":
 		return nil, fmt.Errorf(`%s (if this is a folder, end it with "/")`, terminal.Printable(err.Error()))

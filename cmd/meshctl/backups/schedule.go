@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -18,29 +17,30 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/internal/tick"
-	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/meshd/features/backups/backupsapi"
+	"github.com/meshd/meshd/meshd/features/backups/cluster"
 )
 
-// ScheduleOptions contains the flags for regular backups.
-type ScheduleOptions struct {
+// scheduleOptions contains the flags for regular backups.
+type scheduleOptions struct {
 	Every  time.Duration
 	Keep   int
 	Detach bool
-	S3     S3Options
+	S3     s3Options
 }
 
 // target sets where a schedule writes to.
-func (o ScheduleOptions) target(to string, b *backup.Schedule) (err error) {
-	if place, ok := strings.CutPrefix(to, S3Scheme); ok {
-		b.S3, err = o.S3.Folder(place)
+func (o scheduleOptions) target(to string, b *cluster.Schedule) (err error) {
+	if place, ok := strings.CutPrefix(to, s3Scheme); ok {
+		b.S3, err = o.S3.folder(place)
 	} else {
 		b.Folder = to
 	}
 	return err
 }
 
-// Schedule creates a schedule of regular backups.
-func Schedule(ctx context.Context, dockerCLI command.Cli, to string, o Options) error {
+// createSchedule creates a schedule of regular backups.
+func createSchedule(ctx context.Context, dockerCLI command.Cli, to string, o backupOptions) error {
 	if len(o.Recipients) == 0 {
 		return errors.New("regular backups are encrypted for a public key, so that managers need no passphrase: add --recipient, for example ~/.ssh/id_ed25519.pub")
 	}
@@ -48,16 +48,16 @@ func Schedule(ctx context.Context, dockerCLI command.Cli, to string, o Options) 
 	if err != nil {
 		return err
 	}
-	b := backup.Schedule{Every: o.Schedule.Every, Keep: o.Schedule.Keep, Recipients: keys}
+	b := cluster.Schedule{Every: o.Schedule.Every, Keep: o.Schedule.Keep, Recipients: keys}
 	if err := o.Schedule.target(to, &b); err != nil {
 		return err
 	}
-	if err := backup.Check(b); err != nil {
+	if err := cluster.Check(b); err != nil {
 		return err
 	}
 	mesh := meshapi.New(dockerCLI.Client())
-	var made struct{ ID string }
-	if err := mesh.Post(ctx, "/mesh/backups/create", b, &made); err != nil {
+	made, err := backupsapi.CreateSchedule.Call(ctx, mesh, b)
+	if err != nil {
 		return err
 	}
 	if !o.Schedule.Detach {
@@ -83,7 +83,7 @@ func confirmSchedule(ctx context.Context, mesh meshapi.Client, stderr io.Writer,
 	}
 	reason := terminal.Printable(b.Last.Error)
 	if b.Last.Written.IsZero() {
-		if _, err := mesh.Do(ctx, http.MethodDelete, "/mesh/backups/"+url.PathEscape(id), nil); err != nil {
+		if _, err := backupsapi.RemoveSchedule.For(url.PathEscape(id)).Do(ctx, mesh); err != nil {
 			return fmt.Errorf("the first backup failed: %s; removing schedule %s failed, too: %w", reason, terminal.Printable(id), err)
 		}
 		return fmt.Errorf("the first backup failed, so none are scheduled: %s", reason)
@@ -96,35 +96,37 @@ func confirmSchedule(ctx context.Context, mesh meshapi.Client, stderr io.Writer,
 }
 
 // awaitFirstBackup returns a schedule once it has a result. It tolerates errors for a minute, in which managers can elect a new leader.
-func awaitFirstBackup(ctx context.Context, mesh meshapi.Client, id string) (backup.Schedule, error) {
+func awaitFirstBackup(ctx context.Context, mesh meshapi.Client, id string) (cluster.Schedule, error) {
 	for answered := time.Now(); ; {
-		var all []backup.Schedule
-		err := mesh.Get(ctx, "/mesh/backups", nil, &all)
-		switch i := slices.IndexFunc(all, func(b backup.Schedule) bool { return b.ID == id }); {
+		all, err := backupsapi.ListSchedules.Do(ctx, mesh)
+		switch i := slices.IndexFunc(all, func(b cluster.Schedule) bool { return b.ID == id }); {
 		case err != nil:
 			if time.Since(answered) > time.Minute {
-				return backup.Schedule{}, err
+				return cluster.Schedule{}, err
 			}
 		case i < 0:
-			return backup.Schedule{}, errors.New("the schedule was removed meanwhile")
+			return cluster.Schedule{}, errors.New("the schedule was removed meanwhile")
 		case !all[i].Last.Tried.IsZero():
 			return all[i], nil
 		default:
 			answered = time.Now()
 		}
 		if !tick.Sleep(ctx, 200*time.Millisecond) {
-			return backup.Schedule{}, ctx.Err()
+			return cluster.Schedule{}, ctx.Err()
 		}
 	}
 }
 
 const schedulesTable = "table {{.ID}}\t{{.Target}}\t{{.Every}}\t{{.Keep}}\t{{.Written}}\t{{.Size}}\t{{.Error}}"
 
-// PrintSchedules prints schedules with their last results.
-func PrintSchedules(dockerCLI command.Cli, format string, all []backup.Schedule) error {
+// printSchedules prints schedules with their last results.
+func printSchedules(dockerCLI command.Cli, format string, all []cluster.Schedule) error {
 	rows := make([]formatter.SubContext, 0, len(all))
 	for _, b := range all {
-		row := scheduleRow{ID: b.ID, Target: TargetText(b), Every: b.Every.String(), Keep: "all", Written: "never", File: b.Last.File, Node: b.Last.Node, Error: b.Last.Error}
+		row := scheduleRow{
+			ID: b.ID, Target: targetText(b), Every: b.Every.String(), Keep: "all", Written: "never",
+			File: b.Last.File, Node: b.Last.Node, Error: b.Last.Error,
+		}
 		if b.Keep > 0 {
 			row.Keep = fmt.Sprint(b.Keep)
 		}
@@ -145,10 +147,10 @@ type scheduleRow struct {
 	ID, Target, Every, Keep, Written, Size, File, Node, Error string
 }
 
-// TargetText returns where a schedule writes to.
-func TargetText(b backup.Schedule) string {
+// targetText returns where a schedule writes to.
+func targetText(b cluster.Schedule) string {
 	if b.S3 == nil {
 		return b.Folder
 	}
-	return strings.TrimSuffix(S3Scheme+b.S3.Bucket+"/"+b.S3.Folder, "/")
+	return strings.TrimSuffix(s3Scheme+b.S3.Bucket+"/"+b.S3.Folder, "/")
 }

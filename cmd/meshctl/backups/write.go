@@ -1,4 +1,5 @@
-// Package backups writes, schedules and restores the backups of a swarm, for `meshctl swarm backup` and `restore`.
+// Package backups implements the commands for backups. Those below "meshctl swarm" write, schedule and restore backups of the cluster's
+// state. Those below "meshctl volume" back up and restore volumes, and manage the target that stores their backups.
 package backups
 
 import (
@@ -6,29 +7,27 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/docker/cli/cli/command"
 
 	"github.com/meshd/meshd/cmd/meshctl/input"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/internal/durable"
-	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/features/backups/backupsapi"
+	"github.com/meshd/meshd/meshd/features/backups/cluster"
 )
 
-// Options contains the flags of swarm backup.
-type Options struct {
+// backupOptions contains the flags of swarm backup.
+type backupOptions struct {
 	Recipients  []string
-	Passphrase  PassphraseOptions
+	Passphrase  passphraseOptions
 	Unencrypted bool
-	Schedule    ScheduleOptions
+	Schedule    scheduleOptions
 }
 
-// Write writes a backup to a file. "-" is standard output.
-func Write(ctx context.Context, dockerCLI command.Cli, name string, o Options) error {
+// writeBackup writes a backup to a file. "-" is standard output.
+func writeBackup(ctx context.Context, dockerCLI command.Cli, name string, o backupOptions) error {
 	if name == "-" && dockerCLI.Out().IsTerminal() {
 		return errors.New("a backup is not text for a terminal: name a file, or redirect the output")
 	}
@@ -36,21 +35,21 @@ func Write(ctx context.Context, dockerCLI command.Cli, name string, o Options) e
 	if err != nil {
 		return err
 	}
-	answer, err := meshapi.New(dockerCLI.Client()).Send(ctx, http.MethodGet, "/mesh/backup", nil, nil)
+	resp, err := backupsapi.BackUpCluster.Open(ctx, meshapi.New(dockerCLI.Client()), nil)
 	if err != nil {
 		return err
 	}
-	defer answer.Close()
-	return WriteFile(dockerCLI.Out(), name, func(w io.Writer) error {
+	defer resp.Body.Close()
+	return terminal.WriteFile(dockerCLI.Out(), name, func(w io.Writer) error {
 		if len(to) == 0 {
-			_, err := io.Copy(w, answer)
+			_, err := io.Copy(w, resp.Body)
 			return err
 		}
-		sealed, err := backup.Encrypt(w, to...)
+		sealed, err := cluster.Encrypt(w, to...)
 		if err != nil {
 			return err
 		}
-		if _, err := io.Copy(sealed, answer); err != nil {
+		if _, err := io.Copy(sealed, resp.Body); err != nil {
 			return err
 		}
 		return sealed.Close()
@@ -58,7 +57,7 @@ func Write(ctx context.Context, dockerCLI command.Cli, name string, o Options) e
 }
 
 // encryption returns for whom a backup is encrypted, or nothing if the user does not want that.
-func (o Options) encryption() ([]backup.Recipient, error) {
+func (o backupOptions) encryption() ([]cluster.Recipient, error) {
 	if o.Unencrypted {
 		return nil, nil
 	}
@@ -67,14 +66,14 @@ func (o Options) encryption() ([]backup.Recipient, error) {
 		if err != nil {
 			return nil, err
 		}
-		return backup.ParseRecipients(text)
+		return cluster.ParseRecipients(text)
 	}
 	passphrase, err := o.Passphrase.read(true)
 	if err != nil {
 		return nil, err
 	}
-	to, err := backup.ForPassphrase(passphrase)
-	return []backup.Recipient{to}, err
+	to, err := cluster.ForPassphrase(passphrase)
+	return []cluster.Recipient{to}, err
 }
 
 // readRecipients returns public keys, one a line. Each value is a key, or a file with keys.
@@ -88,43 +87,10 @@ func readRecipients(values []string) (string, error) {
 			}
 			v = string(keys)
 		}
-		if _, err := backup.ParseRecipients(v); err != nil {
+		if _, err := cluster.ParseRecipients(v); err != nil {
 			return "", fmt.Errorf("--recipient: %w", err)
 		}
 		text.WriteString(v + "\n")
 	}
 	return text.String(), nil
-}
-
-// WriteFile writes a file that only its owner can read, and replaces an existing one when the new one is complete. "-" is standard output.
-func WriteFile(stdout io.Writer, name string, write func(io.Writer) error) error {
-	if name == "-" {
-		return write(stdout)
-	}
-	if real, err := filepath.EvalSymlinks(name); err == nil && real != filepath.Clean(name) {
-		f, err := openExisting(name)
-		if err != nil {
-			return err
-		}
-		f.Close()
-		name = real
-	}
-	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
-		if info.IsDir() {
-			return fmt.Errorf("%s is a directory: name a file", name)
-		}
-		f, err := openExisting(name) // a pipe or device, which must not be replaced
-		if err != nil {
-			return err
-		}
-		return errors.Join(write(f), f.Close())
-	}
-	return durable.Write(name, write)
-}
-
-// openExisting opens a file for writing. The kernel refuses links and pipes of other users in shared
-// directories such as /tmp (fs.protected_symlinks and fs.protected_fifos in proc_sys_fs(5)), but pipes
-// only if the file may be created.
-func openExisting(name string) (*os.File, error) {
-	return os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o600)
 }

@@ -16,11 +16,12 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/client"
 
-	"github.com/meshd/meshd/cmd/meshctl/builder"
+	"github.com/meshd/meshd/cmd/meshctl/compose/builder"
 	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/images"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/features/images/imagesapi"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -69,7 +70,7 @@ func (b *stackBuild) run(ctx context.Context, stack stacks.Specs, prune bool) (m
 
 // buildAndPin builds the planned images, and returns them with their digests, by name.
 func (b *stackBuild) buildAndPin(ctx context.Context) (map[string]string, error) {
-	if _, err := images.Pin(ctx, b.cli, report.PinRequest{}); err != nil { // fails before a long build
+	if _, err := images.Pin(ctx, b.cli, imagesapi.PinRequest{}); err != nil { // fails before a long build
 		return nil, err
 	}
 	b.id = strings.ToLower(rand.Text()[:12])
@@ -78,7 +79,7 @@ func (b *stackBuild) buildAndPin(ctx context.Context) (map[string]string, error)
 	if err != nil {
 		return nil, err
 	}
-	return images.Pin(ctx, b.cli, report.PinRequest{Images: built, DryRun: b.dryRun})
+	return images.Pin(ctx, b.cli, imagesapi.PinRequest{Images: built, DryRun: b.dryRun})
 }
 
 // buildAll returns the IDs of the images by name. It builds one at a time, because the manager has other work.

@@ -14,7 +14,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/meshd/meshd/cmd/meshctl/builder"
+	"github.com/meshd/meshd/cmd/meshctl/compose/builder"
 	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/images"
 )

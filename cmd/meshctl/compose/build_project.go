@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/images/imagesapi"
 )
 
 // BuildOptions are the flags of "compose build".
@@ -89,7 +89,6 @@ func (o *Options) BuildForDeploy(ctx context.Context, cli command.Cli, p *types.
 }
 
 // Pinned returns the reference of the image that the cluster has last got under a name, or "" if there is none.
-func Pinned(ctx context.Context, api client.APIClient, name string) (ref string, _ error) {
-	err := meshapi.New(api).Get(ctx, report.PinPath, url.Values{"name": {name}}, &ref)
-	return ref, err
+func Pinned(ctx context.Context, api client.APIClient, name string) (string, error) {
+	return imagesapi.Pinned.Query(url.Values{"name": {name}}).Do(ctx, meshapi.New(api))
 }

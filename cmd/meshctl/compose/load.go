@@ -1,8 +1,9 @@
-// Package compose loads Compose files and builds their images. It also has `stack deploy` and `stack config`.
+// Package compose loads Compose files and builds their images. It also implements "meshctl stack deploy" and "meshctl stack config".
+// Package composecmd implements "meshctl compose".
 //
-// It needs two loaders. Docker's comes first, so that a file means the same as for `docker stack`: compose-go merges several files
-// by other rules, ends a command at "&&", and does not expand ports such as 8000-8002:80. compose-go reads the files that need
-// the Compose Specification.
+// The package uses two loaders. It tries Docker's loader first, so that a file means the same as for "docker stack". The other loader,
+// compose-go, reads the files that need the Compose Specification. It cannot replace Docker's, because it merges several files by other
+// rules, ends a command at "&&", and does not expand ports such as 8000-8002:80.
 package compose
 
 import (

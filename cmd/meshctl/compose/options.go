@@ -16,8 +16,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/utils"
 	"github.com/spf13/pflag"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/projects"
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
-	"github.com/meshd/meshd/cmd/meshctl/projects"
 )
 
 // ErrNoFile means that no Compose file was named or found.

@@ -30,8 +30,7 @@ func (o *Options) CheckOrigin(ctx context.Context, docker meshapi.Dialer) error 
 	if own == "" {
 		return nil
 	}
-	var stored report.Origin
-	err := meshapi.New(docker).Get(ctx, originPath(name), nil, &stored)
+	stored, err := report.GetOrigin.For(url.PathEscape(name)).Do(ctx, meshapi.New(docker))
 	if err != nil || stored.Directory == own {
 		return unlessUnknown(err)
 	}
@@ -46,10 +45,9 @@ func (o *Options) RecordOrigin(ctx context.Context, docker meshapi.Dialer) error
 	if own.Directory == "" {
 		return nil
 	}
-	return unlessUnknown(meshapi.New(docker).Post(ctx, originPath(o.source.stack), own, &own))
+	_, err := report.SetOrigin.For(url.PathEscape(o.source.stack)).Call(ctx, meshapi.New(docker), own)
+	return unlessUnknown(err)
 }
-
-func originPath(stack string) string { return report.StacksPath + url.PathEscape(stack) + "/origin" }
 
 // unlessUnknown drops the error for a stack without an origin, and that of a manager of the previous release, which lacks the
 // route or takes it for one of administrators.

@@ -19,7 +19,7 @@ import (
 	"github.com/docker/cli/cli/flags"
 	"github.com/moby/moby/client"
 
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/access/accessapi"
 )
 
 const defaultSocket = "/run/meshd/meshd.sock"
@@ -30,6 +30,7 @@ const DefaultHost = "unix://" + defaultSocket
 // Error says why there is no connection, and what to do. What HTTP clients wrap around it adds nothing.
 type Error struct{ text string }
 
+// Error implements error.
 func (e Error) Error() string { return e.text }
 
 // Select returns the option that connects Docker's commands to meshd. As in docker, the order is: --host and --context, DOCKER_HOST,
@@ -60,7 +61,7 @@ func Select(opts *flags.ClientOptions, local bool) command.CLIOption {
 func IsMeshd(cli command.Cli, name string) bool {
 	text, _ := cli.ContextStore().GetTLSData(name, docker.DockerEndpoint, flags.DefaultCaFile) // most contexts have none
 	if block, _ := pem.Decode(text); block != nil {
-		if ca, err := x509.ParseCertificate(block.Bytes); err == nil && ca.Subject.CommonName == report.UsersCA {
+		if ca, err := x509.ParseCertificate(block.Bytes); err == nil && ca.Subject.CommonName == accessapi.UsersCA {
 			return true
 		}
 	}

@@ -55,8 +55,8 @@ type archive struct {
 }
 
 func (a *archive) collect(ctx context.Context, api meshapi.Client) error {
-	var cluster report.Bundle
-	if err := api.Get(ctx, report.BundlePath, nil, &cluster); err != nil {
+	cluster, err := report.GetBundle.Do(ctx, api)
+	if err != nil {
 		return err
 	}
 	var parts errgroup.Group
@@ -64,8 +64,8 @@ func (a *archive) collect(ctx context.Context, api meshapi.Client) error {
 	parts.Go(func() error { return a.add("cluster/", "the cluster", cluster) })
 	for id, hostname := range cluster.Nodes {
 		parts.Go(func() error {
-			var part report.Bundle
-			if err := api.Get(ctx, report.BundlePath, url.Values{"node": {id}}, &part); err != nil {
+			part, err := report.GetBundle.Query(url.Values{"node": {id}}).Do(ctx, api)
+			if err != nil {
 				part.Missing = []string{fmt.Sprintf("everything (%v). Run this command there, too", err)}
 			}
 			return a.add("nodes/"+unsafeInName.ReplaceAllString(fmt.Sprintf("%.64s-%.12s", hostname, id), "_")+"/", "node "+hostname, part)

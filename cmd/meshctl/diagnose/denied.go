@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/features/policy/policyapi"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -26,8 +27,7 @@ func Denied(ctx context.Context, w, warnings io.Writer, c meshapi.Client, o Flow
 	}
 	var warned []string
 	return followRows(ctx, w, o, deniedTable, header, func() (rows []followedRow, err error) {
-		var all report.Denials
-		err = c.Get(ctx, report.NetPath+"denials", url.Values{"service": {o.Service}}, &all)
+		all, err := policyapi.Denials.Query(url.Values{"service": {o.Service}}).Do(ctx, c)
 		for _, gap := range all.Gaps {
 			if !slices.Contains(warned, gap) {
 				fmt.Fprintln(warnings, "WARNING:", terminal.Printable(gap))

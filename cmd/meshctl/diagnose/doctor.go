@@ -1,4 +1,5 @@
-// Package diagnose asks nodes what is wrong and prints their answers, for `meshctl doctor`, `problem`, `net` and `task explain`.
+// Package diagnose asks nodes what is wrong, and prints their responses. It does the work of "meshctl doctor", "problem", "net" and "task
+// explain".
 package diagnose
 
 import (
@@ -18,6 +19,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -27,16 +29,6 @@ type DoctorOptions struct {
 	All, Everywhere bool
 	// WithoutDaemon checks this machine if its own meshd does not respond. It returns JSON as meshd would.
 	WithoutDaemon func(ctx context.Context, why error) ([]byte, error)
-}
-
-// diagnosis is the part of doctor.Reports that is printed as text.
-type diagnosis struct {
-	Reports []struct {
-		Node, Hostname, Error string
-		Listed                bool
-		Findings              []report.Finding
-	}
-	Cluster []report.Finding
 }
 
 // Doctor prints the findings of the nodes, and returns an error if there is a problem.
@@ -53,7 +45,7 @@ func Doctor(ctx context.Context, dockerCLI command.Cli, o DoctorOptions) error {
 	if err != nil {
 		return err
 	}
-	var found diagnosis
+	var found report.Diagnosis
 	if err := json.Unmarshal(response, &found); err != nil {
 		return err
 	}
@@ -82,8 +74,8 @@ var ErrHangs = errors.New("meshd hangs")
 // examinationTimeout is well above the sum of the daemon's own deadlines.
 const pingTimeout, examinationTimeout = 30 * time.Second, 5 * time.Minute
 
-// askDaemon returns the findings of meshd.
-func askDaemon(ctx context.Context, api client.APIClient, everywhere bool) (response json.RawMessage, _ error) {
+// askDaemon returns the findings of meshd as JSON, which has more fields than report.Diagnosis.
+func askDaemon(ctx context.Context, api client.APIClient, everywhere bool) (json.RawMessage, error) {
 	pinging, stop := context.WithTimeout(ctx, pingTimeout)
 	defer stop()
 	if _, err := api.Ping(pinging, client.PingOptions{}); err != nil && errors.Is(pinging.Err(), context.DeadlineExceeded) {
@@ -96,17 +88,17 @@ func askDaemon(ctx context.Context, api client.APIClient, everywhere bool) (resp
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	err := meshapi.New(api).Get(ctx, "/mesh/doctor", query, &response)
+	response, err := endpoint.Decode[json.RawMessage](report.Diagnose.Query(query).Open(ctx, meshapi.New(api), nil))
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = fmt.Errorf("%w: it responds, but has not finished its checks in %v", ErrHangs, timeout)
 	}
 	return response, err
 }
 
-func printReports(w io.Writer, found diagnosis, all bool) {
+func printReports(w io.Writer, found report.Diagnosis, all bool) {
 	for _, r := range found.Reports {
 		if r.Listed {
-			r.Findings = []report.Finding{{Check: "node", Level: report.Unseen, Says: "not examined; the reason is below"}}
+			r.Findings = []report.Finding{{Check: "node", Level: report.Skipped, Says: "not examined; the reason is below"}}
 		} else if r.Error != "" {
 			r.Findings = []report.Finding{{Check: "node", Level: report.Problem, Says: r.Error, Advice: "check that the machine and its meshd are running and can reach the control port of a manager"}}
 		}
@@ -138,7 +130,7 @@ func printFindings(w io.Writer, of string, findings []report.Finding, all bool) 
 }
 
 // problems returns the number of problems. A missing report counts as one, unless it is listed.
-func problems(found diagnosis) (n int) {
+func problems(found report.Diagnosis) (n int) {
 	count := func(findings []report.Finding) {
 		for _, f := range findings {
 			if f.Level == report.Problem {

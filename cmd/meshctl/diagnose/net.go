@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/meshd/features/devices/devicesapi"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -64,8 +65,7 @@ func checkHosts(ctx context.Context, dockerCLI command.Cli, hosts []string) ([]r
 	if len(hosts) > 0 {
 		return checkEach(ctx, hosts)
 	}
-	var all report.Checks
-	err := meshapi.New(dockerCLI.Client()).Get(ctx, "/mesh/net/checks", nil, &all)
+	all, err := report.CheckNodes.Do(ctx, meshapi.New(dockerCLI.Client()))
 	if all.Partial {
 		fmt.Fprintln(dockerCLI.Err(), "this node is not a manager, so it only checks itself")
 	}
@@ -79,7 +79,7 @@ func checkEach(ctx context.Context, hosts []string) ([]report.Check, error) {
 		var r report.Check
 		c, err := connect.NewClient(host)
 		if err == nil {
-			err = meshapi.New(c).Get(ctx, "/mesh/net/check", nil, &r)
+			r, err = report.CheckNode.Do(ctx, meshapi.New(c))
 			_ = c.Close() // the answer is complete
 		}
 		if err != nil {
@@ -123,7 +123,7 @@ func printTrace(w io.Writer, format string, t report.Trace) error {
 		if !s.OK {
 			mark = "BROKEN"
 		} else if s.Unseen {
-			mark = string(report.Unseen)
+			mark = string(report.Skipped)
 		}
 		fmt.Fprintf(w, "%-10s  %-6s  %s\n", s.Hop, mark, s.Says)
 		if s.Advice != "" {
@@ -156,8 +156,7 @@ func Flows(ctx context.Context, w io.Writer, c meshapi.Client, o FlowsOptions) e
 		query.Set("all", "1")
 	}
 	return followRows(ctx, w, o, flowsTable, flowsHeader(), func() (rows []followedRow, err error) {
-		var flows []report.Flow
-		err = c.Get(ctx, "/mesh/net/flows", query, &flows)
+		flows, err := report.ListFlows.Query(query).Do(ctx, c)
 		if !terminal.ExactFormat(o.Format) {
 			terminal.MakePrintable(&flows)
 		}
@@ -218,17 +217,18 @@ func flowsHeader() formatter.SubHeaderContext {
 
 // Trace prints the path of a packet from a container or task.
 func Trace(ctx context.Context, dockerCLI command.Cli, from, to, format string) error {
-	var t report.Trace
 	query := url.Values{"from": {taskOf(ctx, dockerCLI.Client(), from)}, "to": {to}}
 	mesh := meshapi.New(dockerCLI.Client())
-	if err := mesh.Get(ctx, "/mesh/net/trace", query, &t); err != nil {
+	t, err := report.TracePacket.Query(query).Do(ctx, mesh)
+	if err != nil {
 		// The task may run on another node, which only managers know.
 		id, node := locate(ctx, dockerCLI, from)
 		if node == "" {
 			return err
 		}
 		query.Set("from", id)
-		if err := mesh.Get(ctx, meshapi.NodesPath+url.PathEscape(node)+"/net/trace", query, &t); err != nil {
+		t, err = report.TracePacket.On(url.PathEscape(node)).Query(query).Do(ctx, mesh)
+		if err != nil {
 			return err
 		}
 	}
@@ -243,9 +243,9 @@ func Trace(ctx context.Context, dockerCLI command.Cli, from, to, format string) 
 
 // locate returns the node of a task or a device, and how it is known there. node is "" if that fails.
 func locate(ctx context.Context, dockerCLI command.Cli, ref string) (id, node string) {
-	var all []report.Device
-	if name, is := strings.CutPrefix(ref, "device/"); is && meshapi.New(dockerCLI.Client()).Get(ctx, report.DevicesPath, nil, &all) == nil {
-		if i := slices.IndexFunc(all, func(d report.Device) bool { return d.Name == name }); i >= 0 {
+	if name, is := strings.CutPrefix(ref, "device/"); is {
+		all, _ := devicesapi.List.Do(ctx, meshapi.New(dockerCLI.Client())) // the caller has a better error
+		if i := slices.IndexFunc(all, func(d devicesapi.Device) bool { return d.Name == name }); i >= 0 {
 			return ref, all[i].NodeID
 		}
 	}

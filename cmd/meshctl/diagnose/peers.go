@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/url"
 	"strconv"
 
 	"github.com/docker/cli/cli/command"
@@ -19,12 +20,8 @@ const peersTable = "table {{.Name}}\t{{.Addr}}\t{{.Path}}\t{{.State}}\t{{.RTT}}\
 
 // Peers prints the paths from a node to the others. An empty node is the one that the client is connected to.
 func Peers(ctx context.Context, dockerCLI command.Cli, node, format string) error {
-	path := report.PeersPath
-	if node != "" {
-		path = meshapi.OnNode(node, path)
-	}
-	var peers []report.Peer
-	if err := meshapi.New(dockerCLI.Client()).Get(ctx, path, nil, &peers); err != nil {
+	peers, err := report.ListPeers.On(url.PathEscape(node)).Do(ctx, meshapi.New(dockerCLI.Client()))
+	if err != nil {
 		return err
 	}
 	if !terminal.ExactFormat(format) {

@@ -18,8 +18,8 @@ import (
 
 // Problems prints the list of problems, or the part that affects a stack.
 func Problems(ctx context.Context, w io.Writer, api meshapi.Client, stack, format string) error {
-	var all report.Problems
-	if err := api.Get(ctx, report.ProblemsPath, url.Values{"stack": {stack}}, &all); err != nil {
+	all, err := report.ListProblems.Query(url.Values{"stack": {stack}}).Do(ctx, api)
+	if err != nil {
 		return err
 	}
 	if terminal.ExactFormat(format) {
@@ -61,27 +61,33 @@ func Problems(ctx context.Context, w io.Writer, api meshapi.Client, stack, forma
 
 // Silence silences a problem for a duration.
 func Silence(ctx context.Context, w io.Writer, api meshapi.Client, id, duration string) error {
-	var s report.Silence
-	if err := postProblem(ctx, api, id, "/silence", report.SilenceRequest{For: duration}, &s); err != nil {
+	if err := checkProblemID(id); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "%s is silenced until %s.\n", terminal.Printable(s.ID), s.Until.Local().Format(time.DateTime))
+	s, err := report.SilenceProblem.For(id).Call(ctx, api, report.SilenceRequest{For: duration})
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(w, "%s is silenced until %s.\n", terminal.Printable(s.ID), s.Until.Local().Format(time.DateTime))
 	return err
 }
 
 // Unsilence ends the silence of a problem.
 func Unsilence(ctx context.Context, w io.Writer, api meshapi.Client, id string) error {
-	if err := postProblem(ctx, api, id, "/unsilence", nil, nil); err != nil {
+	if err := checkProblemID(id); err != nil {
+		return err
+	}
+	if _, err := report.UnsilenceProblem.For(id).Do(ctx, api); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintf(w, "%s is no longer silenced.\n", id)
 	return err
 }
 
-func postProblem(ctx context.Context, api meshapi.Client, id, action string, in, out any) error {
+func checkProblemID(id string) error {
 	// A short name such as "db" could be the beginning of the ID of another problem.
 	if len(id) < 4 || strings.Trim(id, "0123456789abcdef") != "" {
 		return fmt.Errorf(`%q is not the ID of a problem, or its first four characters: "meshctl problem ls" shows the IDs`, id)
 	}
-	return api.Post(ctx, report.ProblemsPath+"/"+id+action, in, out)
+	return nil
 }

@@ -9,15 +9,15 @@ import (
 	"text/tabwriter"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/cmd/meshctl/policies"
+	"github.com/meshd/meshd/cmd/meshctl/policy"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
 )
 
 // Explain prints which nodes could run a task, and which connections were refused to it.
 func Explain(ctx context.Context, w io.Writer, c meshapi.Client, task string) error {
-	var e report.Explanation
-	if err := c.Get(ctx, "/mesh/tasks/"+url.PathEscape(task)+"/explain", nil, &e); err != nil {
+	e, err := report.ExplainTask.For(url.PathEscape(task)).Do(ctx, c)
+	if err != nil {
 		return err
 	}
 	return printExplanation(w, e)
@@ -35,7 +35,7 @@ func printExplanation(w io.Writer, e report.Explanation) error {
 	if err == nil && e.Status.Err != "" {
 		_, err = fmt.Fprintf(w, "%s\n", e.Status.Err)
 	}
-	if refused := policies.Refusals(e.Refused); err == nil && refused != "" {
+	if refused := policy.Refusals(e.Refused); err == nil && refused != "" {
 		_, err = fmt.Fprintln(w, refused)
 	}
 	if err != nil {

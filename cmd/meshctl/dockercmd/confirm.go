@@ -7,7 +7,7 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/spf13/cobra"
 
-	"github.com/meshd/meshd/cmd/meshctl/policies"
+	"github.com/meshd/meshd/cmd/meshctl/policy"
 )
 
 // Confirm makes a command wait until the access that it takes away is closed on all nodes. names returns the objects that it has changed.
@@ -25,7 +25,7 @@ func Confirm(dockerCLI command.Cli, cmd *cobra.Command, names func(args []string
 
 // AwaitRevocations is the wait of Confirm. The timeout counts from began, and may be zero.
 func AwaitRevocations(ctx context.Context, dockerCLI command.Cli, began time.Time, timeout time.Duration, names []string) error {
-	w := policies.Waiter{Daemon: dockerCLI.Client(), Timeout: policies.DefaultTimeout, Patient: timeout == 0, Err: dockerCLI.Err()}
+	w := policy.Waiter{Daemon: dockerCLI.Client(), Timeout: policy.DefaultTimeout, Patient: timeout == 0, Err: dockerCLI.Err()}
 	if timeout > 0 {
 		w.Timeout = timeout - time.Since(began)
 	}

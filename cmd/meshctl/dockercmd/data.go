@@ -52,8 +52,12 @@ func updateData(cmd *cobra.Command, there *CLI, kind, name, file string) (err er
 	if err != nil {
 		return err
 	}
-	var result report.DataUpdate
-	if err := meshapi.New(there.Client()).Post(cmd.Context(), "/mesh/"+kind+"s/"+name+"/data", want, &result); err != nil {
+	update := report.UpdateSecretData
+	if kind == "config" {
+		update = report.UpdateConfigData
+	}
+	result, err := update.For(name).Call(cmd.Context(), meshapi.New(there.Client()), want)
+	if err != nil {
 		return err
 	}
 	if result.Changed {

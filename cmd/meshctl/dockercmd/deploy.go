@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/cmd/meshctl/policies"
+	"github.com/meshd/meshd/cmd/meshctl/policy"
 	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/report"
@@ -110,13 +110,13 @@ func (o Waiting) For(ctx context.Context, dockerCLI command.Cli, changes []rollo
 		Progress: func(line string) { fmt.Fprintln(out, terminal.Printable(line)) },
 		Warn:     func(line string) { fmt.Fprintln(dockerCLI.Err(), "Warning: "+terminal.Printable(line)) },
 		Refused: func(ctx context.Context, task string) string {
-			return policies.RefusedTo(ctx, dockerCLI.Client(), task)
+			return policy.RefusedTo(ctx, dockerCLI.Client(), task)
 		},
 	}.Wait(ctx, changes)
 	if err != nil {
 		return err
 	}
-	w := policies.Waiter{Daemon: dockerCLI.Client(), Timeout: policies.DefaultTimeout, Out: out, Err: dockerCLI.Err()}
+	w := policy.Waiter{Daemon: dockerCLI.Client(), Timeout: policy.DefaultTimeout, Out: out, Err: dockerCLI.Err()}
 	if o.Timeout > 0 {
 		w.Timeout = max(0, o.Timeout-time.Since(began))
 	}
@@ -132,10 +132,9 @@ func (o Waiting) history(api client.APIClient) func(context.Context) ([]report.D
 	if o.Stack == "" {
 		return nil
 	}
-	path, daemon := report.StacksPath+o.Stack+"/history", meshapi.New(api)
-	return func(ctx context.Context) (all []report.Deploy, err error) {
-		err = daemon.Get(ctx, path, nil, &all)
-		return all, err
+	daemon := meshapi.New(api)
+	return func(ctx context.Context) ([]report.Deploy, error) {
+		return report.ListDeploys.For(o.Stack).Do(ctx, daemon)
 	}
 }
 

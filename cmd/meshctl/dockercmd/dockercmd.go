@@ -1,4 +1,5 @@
-// Package dockercmd takes commands from Docker's client, and adapts them where meshctl behaves differently.
+// Package dockercmd reuses the commands of the Docker CLI, and adapts them where meshctl behaves differently. All returns the commands, and
+// Find selects one by name. Most other functions wrap a command, for example so that it waits for the result of a rollout.
 package dockercmd
 
 import (

@@ -1,4 +1,5 @@
-// Package images makes images known to a cluster without a registry.
+// Package images brings images into a cluster without a registry. It extends "meshctl image push", which uploads the layers that a manager
+// lacks. Pin then records the image's digest in the cluster, so that services can use the image by name.
 package images
 
 import (
@@ -9,7 +10,7 @@ import (
 	"github.com/docker/cli/cli/command"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/images/imagesapi"
 )
 
 // Tagged returns the short form of an image's name with its tag, such as app:latest. A name with a digest is an error.
@@ -26,7 +27,6 @@ func Tagged(name string) (string, error) {
 
 // Pin records images of the manager's engine in the cluster. It returns their references with digests, by name. A request without
 // images only checks that the cluster is able to.
-func Pin(ctx context.Context, cli command.Cli, request report.PinRequest) (refs map[string]string, err error) {
-	err = meshapi.New(cli.Client()).Post(ctx, report.PinPath, request, &refs)
-	return refs, err
+func Pin(ctx context.Context, cli command.Cli, request imagesapi.PinRequest) (map[string]string, error) {
+	return imagesapi.Pin.Call(ctx, meshapi.New(cli.Client()), request)
 }

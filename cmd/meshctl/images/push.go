@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"slices"
 
@@ -19,18 +18,19 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/api/endpoint"
+	"github.com/meshd/meshd/meshd/features/images/imagesapi"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 )
 
-// Push sends an image to the cluster of cli, and prints its reference there. from is the context or address of the engine that has the
+// pushImage sends an image to the cluster of cli, and prints its reference there. from is the context or address of the engine that has the
 // image, or empty for an engine of this machine.
-func Push(ctx context.Context, cli command.Cli, image, from string, quiet bool) error {
+func pushImage(ctx context.Context, cli command.Cli, image, from string, quiet bool) error {
 	name, err := Tagged(image)
 	if err != nil {
 		return err
 	}
-	if _, err := Pin(ctx, cli, report.PinRequest{}); err != nil {
+	if _, err := Pin(ctx, cli, imagesapi.PinRequest{}); err != nil {
 		return err
 	}
 	manager, err := cli.Client().ServerVersion(ctx, client.ServerVersionOptions{})
@@ -73,8 +73,8 @@ type upload struct {
 
 // run loads the image into the manager's engine, under its alias.
 func (u *upload) run(ctx context.Context) error {
-	var missing []transfer.Blob
-	if err := u.post(ctx, report.OfferPath, nil, &missing); err != nil {
+	missing, err := post(ctx, u, imagesapi.Offer, nil)
+	if err != nil {
 		return err
 	}
 	var all []transfer.Blob
@@ -85,8 +85,7 @@ func (u *upload) run(ctx context.Context) error {
 	}
 	for _, layers := range [][]transfer.Blob{missing, all} {
 		fmt.Fprintf(u.out, "Sending %d of %d layers (%s)\n", len(layers), len(all), units.HumanSizeWithPrecision(float64(size(layers)), 3))
-		var result report.Uploaded
-		if err := u.post(ctx, report.UploadPath, layers, &result); err != nil || !result.Incomplete {
+		if result, err := post(ctx, u, imagesapi.Push, layers); err != nil || !result.Incomplete {
 			return err
 		}
 	}
@@ -94,16 +93,16 @@ func (u *upload) run(ctx context.Context) error {
 }
 
 // post sends the offer and the content of some layers.
-func (u *upload) post(ctx context.Context, path string, layers []transfer.Blob, result any) error {
-	head, err := json.Marshal(report.Upload{Offer: u.image.Offer, Layers: layers})
+func post[In, Out any](ctx context.Context, u *upload, e endpoint.Endpoint[In, Out], layers []transfer.Blob) (result Out, _ error) {
+	head, err := json.Marshal(imagesapi.Upload{Offer: u.image.Offer, Layers: layers})
 	if err != nil {
-		return err
+		return result, err
 	}
 	parts := []io.Reader{bytes.NewReader(head)}
 	for _, b := range layers {
 		content, err := u.image.Open(b)
 		if err != nil {
-			return err
+			return result, err
 		}
 		defer content.Close()
 		parts = append(parts, content)
@@ -112,12 +111,13 @@ func (u *upload) post(ctx context.Context, path string, layers []transfer.Blob, 
 	if u.terminal && len(layers) > 0 {
 		body = progress.NewProgressReader(io.NopCloser(body), streamformatter.NewProgressOutput(u.out), int64(len(head))+size(layers), "", "Sending")
 	}
-	response, err := u.api.Send(ctx, http.MethodPost, path, url.Values{"name": {u.ref}}, body)
+	resp, err := e.Query(url.Values{"name": {u.ref}}).Open(ctx, u.api, body)
 	if err != nil {
-		return err
+		return result, err
 	}
-	defer response.Close()
-	return json.NewDecoder(io.LimitReader(response, transfer.MaxOffer)).Decode(result)
+	defer resp.Body.Close()
+	err = json.NewDecoder(io.LimitReader(resp.Body, transfer.MaxOffer)).Decode(&result)
+	return result, err
 }
 
 // finish records the image in the cluster. The tag moves last, so that a refused image does not replace one that works.
@@ -130,7 +130,7 @@ func (u *upload) finish(ctx context.Context, cli command.Cli, name string) error
 	if err != nil {
 		return err
 	}
-	refs, err := Pin(ctx, cli, report.PinRequest{Images: map[string]string{name: loaded.ID}})
+	refs, err := Pin(ctx, cli, imagesapi.PinRequest{Images: map[string]string{name: loaded.ID}})
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/report"
 )
@@ -108,8 +109,8 @@ func (o Options) checkRules(ctx context.Context, dockerCLI command.Cli, p Plan) 
 // laggingNodes returns a function that lists the nodes which have not applied all changes of the cluster.
 func laggingNodes(api client.APIClient) func(context.Context) ([]string, error) {
 	return func(ctx context.Context) ([]string, error) {
-		var all observe.Reports
-		if err := meshapi.New(api).Get(ctx, "/mesh/net/checks", nil, &all); err != nil {
+		all, err := report.CheckNodes.Do(ctx, meshapi.New(api))
+		if err != nil {
 			return nil, err
 		}
 		var nodes []string
@@ -199,6 +200,7 @@ func showPlan(out io.Writer, p Plan) error {
 // adoptVolumes returns a function that tells the cluster which node has the data of each slot of a service.
 func adoptVolumes(to meshapi.Dialer) func(context.Context, swarm.ServiceSpec, map[int]string) error {
 	return func(ctx context.Context, spec swarm.ServiceSpec, nodes map[int]string) error {
-		return meshapi.New(to).Post(ctx, "/mesh/volumes/adopt", report.VolumeAdoption{Spec: spec, Nodes: nodes}, nil)
+		_, err := volumesapi.Adopt.Call(ctx, meshapi.New(to), volumesapi.VolumeAdoption{Spec: spec, Nodes: nodes})
+		return err
 	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/meshd/report"
 )
 
 const (
@@ -134,7 +136,7 @@ func (l *Lab) shutDown(ctx context.Context, node string) {
 
 // stopTasks does the same as `meshctl shutdown`.
 func (l *Lab) stopTasks(ctx context.Context, node string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://meshd/mesh/shutdown", nil)
+	req, err := http.NewRequestWithContext(ctx, report.ShutDown.Method, "http://meshd"+report.ShutDown.Path, nil)
 	if err != nil {
 		return err
 	}
@@ -146,7 +148,7 @@ func (l *Lab) stopTasks(ctx context.Context, node string) error {
 		return err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusNoContent {
+	if resp.StatusCode != report.ShutDown.Status {
 		return fmt.Errorf("meshd returned %s", resp.Status)
 	}
 	l.logf("%s: all tasks have stopped", node)

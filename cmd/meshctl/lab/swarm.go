@@ -15,7 +15,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -58,7 +58,7 @@ func (f swarmBuilder) makeSwarm(ctx context.Context) error {
 		return err
 	}
 	defer api.Close()
-	labels := map[string]string{label.ACME: web.Internal} // no authority knows names of a lab
+	labels := map[string]string{label.ACME: routing.Internal} // no authority knows names of a lab
 	if f.Trusted && f.IPv6Only {
 		labels[label.Trusted] = f.Subnet6.String()
 	} else if f.Trusted {

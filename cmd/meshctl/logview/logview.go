@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
@@ -50,13 +49,13 @@ func (o Options) Read(ctx context.Context, cli command.Cli, stack string, servic
 		}
 		q.Set(name, stamp)
 	}
-	body, err := meshapi.New(cli.Client()).Send(ctx, http.MethodGet, report.LogsPath, q, nil)
+	resp, err := report.SearchLogs.Query(q).Open(ctx, meshapi.New(cli.Client()), nil)
 	if err != nil {
 		return err
 	}
-	defer body.Close()
+	defer resp.Body.Close()
 	var missing []string
-	for in := jsontext.NewDecoder(body); err == nil; {
+	for in := jsontext.NewDecoder(resp.Body); err == nil; {
 		var l report.LogLine
 		switch err = json.UnmarshalDecode(in, &l); {
 		case err != nil:

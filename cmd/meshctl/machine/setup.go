@@ -156,7 +156,7 @@ func Examine(ctx context.Context, why error) doctor.Reports {
 		meshd.Says, meshd.Advice = "it has failed: "+reason, "remove the cause; systemd keeps starting meshd, with the flags in /etc/default/meshd"
 	}
 	if errors.Is(why, fs.ErrPermission) {
-		meshd.Level, meshd.Advice = doctor.Unseen, "run it as root on this machine: the socket is root's"
+		meshd.Level, meshd.Advice = doctor.Skipped, "run it as root on this machine: the socket is root's"
 	}
 	hangs := errors.Is(why, diagnose.ErrHangs)
 	if hangs {

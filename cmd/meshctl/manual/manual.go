@@ -1,4 +1,4 @@
-// Package manual has the examples of commands, and writes their manual pages.
+// Package manual adds usage examples to meshctl's commands, and writes their man pages.
 package manual
 
 import (

@@ -1,8 +1,12 @@
-// Package meshapi is the client of meshd's own part of the API. It also finds tasks and reaches the engines of their nodes.
+// Package meshapi is the client for the routes below /mesh/, which meshd adds to the Docker API. It connects in the same way as Docker's
+// client, and turns error responses into errors of package errdefs. Callers pass a Client to a typed endpoint:
+//
+//	level, err := report.GetLevel.Do(ctx, meshapi.New(dockerCLI.Client()))
+//
+// The package also finds tasks by name, and reaches the Docker Engines of their nodes through a manager.
 package meshapi
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,9 +21,10 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/input"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 )
 
-// Client sends requests to meshd's own part of the API.
+// Client sends requests to meshd's own part of the API. It implements endpoint.Client.
 type Client struct{ http *http.Client }
 
 // Dialer is the part of a Docker client that connects to the daemon.
@@ -47,56 +52,11 @@ func newClient(d Dialer, lasting bool) Client {
 	}}}
 }
 
-// Get sends a GET request and decodes the answer. Errors contain the daemon's message.
-func (c Client) Get(ctx context.Context, path string, query url.Values, out any) error {
-	body, err := c.Do(ctx, http.MethodGet, path, query)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(body, out)
-}
+// maxRefusal is the maximum size of an error's response in bytes.
+const maxRefusal = 1 << 30
 
-// Post sends in as JSON, and decodes the answer into out unless that is nil.
-func (c Client) Post(ctx context.Context, path string, in, out any) error {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return err
-	}
-	answer, err := c.Send(ctx, http.MethodPost, path, nil, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	defer answer.Close()
-	if out == nil {
-		return nil
-	}
-	return json.NewDecoder(io.LimitReader(answer, maxResponse)).Decode(out)
-}
-
-// maxResponse is the maximum size of a response in bytes. The largest lists the connections of a
-// node. Each needs about 300 bytes, so three million fit.
-const maxResponse = 1 << 30
-
-// Do sends a request and returns the body of the answer.
-func (c Client) Do(ctx context.Context, method, path string, query url.Values) ([]byte, error) {
-	answer, err := c.Send(ctx, method, path, query, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer answer.Close()
-	return input.ReadAtMost(answer, "the response from meshd", maxResponse)
-}
-
-// Send sends a request with a body, which may be nil, and returns the body of the answer. The caller closes it.
-func (c Client) Send(ctx context.Context, method, path string, query url.Values, body io.Reader) (io.ReadCloser, error) {
-	resp, err := c.Open(ctx, method, path, query, body)
-	if err != nil {
-		return nil, err
-	}
-	return resp.Body, nil
-}
-
-// Open is like Send, but returns the whole response.
+// Open sends a request with a body, which may be nil, and returns a successful response. The caller closes its body. Errors contain the
+// daemon's message.
 func (c Client) Open(ctx context.Context, method, path string, query url.Values, body io.Reader) (*http.Response, error) {
 	u := url.URL{Scheme: "http", Host: "meshd", Path: path, RawQuery: query.Encode()}
 	req, err := http.NewRequestWithContext(ctx, method, u.String(), body)
@@ -117,7 +77,7 @@ func (c Client) Open(ctx context.Context, method, path string, query url.Values,
 // and an errdefs.ErrNotImplemented if the server does not offer the route.
 func Refusal(resp *http.Response) error {
 	defer resp.Body.Close()
-	text, err := input.ReadAtMost(resp.Body, "the response from meshd", maxResponse)
+	text, err := input.ReadAtMost(resp.Body, "the response from meshd", maxRefusal)
 	if err != nil {
 		return err
 	}
@@ -152,14 +112,11 @@ func foreignRefusal(resp *http.Response) error {
 	return fmt.Errorf("meshd, or a proxy in front of it, returned %s", resp.Status)
 }
 
-// NodesPath is the path below which a manager forwards requests to a node.
-const NodesPath = "/mesh/nodes/"
-
 // NodeClient returns a client for the engine of a node.
 func NodeClient(here client.APIClient, node string) (client.APIClient, error) {
 	dial := here.Dialer()
 	return client.New(
-		client.WithHost("tcp://meshd"+NodesPath+url.PathEscape(node)),
+		client.WithHost("tcp://meshd"+endpoint.NodesPath+url.PathEscape(node)),
 		client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }),
 		client.WithAPIVersion(here.ClientVersion()),
 	)

@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // taskList is an API with the tasks of one service.
@@ -54,7 +55,7 @@ func TestRefusals(t *testing.T) {
 		{http.StatusBadGateway, "", "502 Bad Gateway", errdefs.ErrUnknown},
 	} {
 		s := clitest.Daemon(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, c.body, c.status) })
-		err := New(s).Get(t.Context(), "/mesh/net/trace", nil, nil)
+		_, err := report.TracePacket.Do(t.Context(), New(s))
 		if !errors.Is(errdefs.Resolve(err), c.class) || !strings.Contains(err.Error(), c.text) {
 			t.Errorf("%d %s: got %v, want %q of class %q", c.status, c.body, err, c.text, c.class)
 		}

@@ -33,9 +33,9 @@ func (c Client) CheckRules(ctx context.Context, check RuleCheck) error {
 	if len(check.Services) == 0 {
 		return nil
 	}
-	var all report.Checks
 	var found strings.Builder
-	if err := c.Get(ctx, "/mesh/net/checks", nil, &all); err != nil {
+	all, err := report.CheckNodes.Do(ctx, c)
+	if err != nil {
 		fmt.Fprintln(&found, "  those of all nodes are unknown:", terminal.Printable(err.Error()))
 	}
 	for _, r := range all.Reports {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,7 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/forward/forwardapi"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/primary"
 )
@@ -80,9 +79,9 @@ func HasProcess(t swarm.Task) bool {
 
 // AwakeTask is like RunningTask, but first wakes the service if it sleeps. The service stays awake until ctx ends.
 func (c Client) AwakeTask(ctx context.Context, api tasks, ref string) (swarm.Task, error) {
-	hold, wakeErr := c.Send(ctx, http.MethodPost, report.WakePath+ref, nil, nil)
+	hold, wakeErr := forwardapi.Wake.For(ref).Open(ctx, c, nil)
 	if wakeErr == nil {
-		context.AfterFunc(ctx, func() { hold.Close() })
+		context.AfterFunc(ctx, func() { hold.Body.Close() })
 	}
 	task, err := RunningTask(ctx, api, ref)
 	if err != nil && wakeErr != nil && !errdefs.IsNotFound(wakeErr) && !errdefs.IsNotImplemented(wakeErr) {

@@ -1,4 +1,5 @@
-// Package nodes adds and upgrades nodes over ssh, and holds the level of the swarm during an upgrade.
+// Package nodes adds and upgrades nodes over ssh. Before a rolling upgrade, it checks whether the cluster is ready for the new release. It
+// can also hold the cluster's level, which is the version of its stored data, so that the level does not rise during an upgrade.
 package nodes
 
 import (
@@ -25,6 +26,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/diagnose"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/host/ports"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -208,6 +210,6 @@ func readPackage(ctx context.Context, from string) ([]byte, error) {
 
 // Allow opens the connected node's firewall for addresses.
 func Allow(ctx context.Context, api client.APIClient, addrs []string) error {
-	_, err := meshapi.New(api).Do(ctx, http.MethodPost, "/mesh/firewall/allow", url.Values{"address": addrs})
+	_, err := report.AllowNodes.Query(url.Values{"address": addrs}).Do(ctx, meshapi.New(api))
 	return err
 }

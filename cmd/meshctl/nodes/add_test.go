@@ -95,9 +95,9 @@ type fakeCLI struct {
 func newCLI(t *testing.T, host string, nodes ...swarm.Node) fakeCLI {
 	f := &fakeSwarm{nodes: nodes, level: report.ClusterLevel{Level: int(store.Floor)}}
 	mux := http.NewServeMux()
-	mux.Handle(levelPath, clitest.Answer(&f.level))
-	mux.Handle(report.ProblemsPath, clitest.Answer(&f.problems))
-	mux.Handle(report.NetPath+"checks", clitest.Answer(&f.dataPlanes))
+	mux.Handle(report.GetLevel.Path, clitest.Answer(&f.level))
+	mux.Handle(report.ListProblems.Path, clitest.Answer(&f.problems))
+	mux.Handle(report.CheckNodes.Path, clitest.Answer(&f.dataPlanes))
 	f.dial = clitest.Daemon(t, mux.ServeHTTP).Dialer()
 	return fakeCLI{clitest.NewCLI(t, command.WithCombinedStreams(io.Discard)), host, f}
 }

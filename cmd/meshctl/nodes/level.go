@@ -15,12 +15,10 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
-const levelPath = "/mesh/level"
-
 // ShowLevel prints the level of the swarm.
 func ShowLevel(ctx context.Context, dockerCLI command.Cli) error {
-	var l report.ClusterLevel
-	if err := meshapi.New(dockerCLI.Client()).Get(ctx, levelPath, nil, &l); err != nil {
+	l, err := report.GetLevel.Do(ctx, meshapi.New(dockerCLI.Client()))
+	if err != nil {
 		return err
 	}
 	terminal.MakePrintable(&l)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -20,9 +21,10 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/internal/internet"
 	"github.com/meshd/meshd/internal/phrase"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/placement"
@@ -135,8 +137,8 @@ func declaredVolumes(ctx context.Context, api client.APIClient, services []swarm
 		if i < 0 || t.Slot == 0 || elastic.Replicas(&services[i].Spec) > 1 || t.Status.ContainerStatus == nil {
 			continue
 		}
-		name, c := services[i].Spec.Name, container.InspectResponse{}
-		err := meshapi.New(api).Get(ctx, meshapi.NodesPath+t.NodeID+"/containers/"+t.Status.ContainerStatus.ContainerID+"/json", nil, &c)
+		name, path := services[i].Spec.Name, endpoint.NodesPath+t.NodeID+"/containers/"+t.Status.ContainerStatus.ContainerID+"/json"
+		c, err := endpoint.Decode[container.InspectResponse](meshapi.New(api).Open(ctx, http.MethodGet, path, nil, nil))
 		if err != nil && !errdefs.IsNotFound(err) {
 			return nil, fmt.Errorf("check the volumes of service %s: %w", name, err)
 		}
@@ -190,10 +192,10 @@ func ignoredUserChains(s survey) (found []string) {
 }
 
 // routesThat returns the host names of the routes that match and have no step with a name, each with its service.
-func (s survey) routesThat(match func(web.Route) bool, without string) (found []string) {
+func (s survey) routesThat(match func(routing.Route) bool, without string) (found []string) {
 	for _, r := range s.http.Routes {
 		named := r.Host != route.AnyHost && !internet.IsAddr(r.Host)
-		if named && match(r) && !slices.ContainsFunc(r.Steps, func(s web.Step) bool { return s.Name == without || s.Name == "block" }) {
+		if named && match(r) && !slices.ContainsFunc(r.Steps, func(s routing.Step) bool { return s.Name == without || s.Name == "block" }) {
 			found = append(found, r.Host+" of service "+r.ServiceName)
 		}
 	}
@@ -202,7 +204,7 @@ func (s survey) routesThat(match func(web.Route) bool, without string) (found []
 
 // privateNames finds the routes that will refuse clients on the internet.
 func privateNames(s survey) (found []string) {
-	for _, name := range s.routesThat(func(r web.Route) bool { return internet.IsPrivateName(r.Host) }, "allow") {
+	for _, name := range s.routesThat(func(r routing.Route) bool { return internet.IsPrivateName(r.Host) }, "allow") {
 		found = append(found, name+" will admit only private addresses; list its clients in the label "+label.HTTPAllow)
 	}
 	return found
@@ -210,8 +212,8 @@ func privateNames(s survey) (found []string) {
 
 // plainHTTP finds the public names that are served over plain HTTP only because their certificate is missing.
 func plainHTTP(s survey) (found []string) {
-	lacks := func(r web.Route) bool {
-		return r.Certificate == web.CertificateOrdered && !internet.IsPrivateName(r.Host)
+	lacks := func(r routing.Route) bool {
+		return r.Certificate == routing.CertificateOrdered && !internet.IsPrivateName(r.Host)
 	}
 	for _, name := range s.routesThat(lacks, "http") {
 		found = append(found, name+" has no certificate, and will serve plain HTTP only to a trusted proxy; "+

@@ -16,8 +16,9 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/features/web/webapi"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -46,7 +47,7 @@ type survey struct {
 	size     int
 	services []swarm.Service
 	problems report.Problems
-	http     web.Status
+	http     routing.Status
 	// nodes are the nodes to upgrade that run the previous release.
 	nodes []surveyedNode
 }
@@ -102,8 +103,8 @@ func checkSkew(ctx context.Context, api client.APIClient) error {
 			"upgrade to "+previousRelease+" first, one release at a time; or stop meshd on all nodes, install this release and reboot them",
 			`nodes that are down count too; remove those that will not return with "meshctl node rm"`)
 	}
-	var level report.ClusterLevel
-	if err := meshapi.New(api).Get(ctx, levelPath, nil, &level); err != nil {
+	level, err := report.GetLevel.Do(ctx, meshapi.New(api))
+	if err != nil {
 		return err
 	}
 	if level.Level >= int(store.Floor) {
@@ -164,11 +165,13 @@ func takeSurvey(ctx context.Context, api client.APIClient, nodes []swarm.Node, l
 		return survey{}, err
 	}
 	s := survey{labels: cluster.Swarm.Spec.Labels, services: services.Items}
-	if err := meshapi.New(api).Get(ctx, report.ProblemsPath, nil, &s.problems); err != nil {
+	s.problems, err = report.ListProblems.Do(ctx, meshapi.New(api))
+	if err != nil {
 		return s, fmt.Errorf("list the problems: %w", err)
 	}
 	if slices.ContainsFunc(s.services, func(s swarm.Service) bool { return label.AsksHTTP(s.Spec.Labels) }) {
-		if err := meshapi.New(api).Get(ctx, "/mesh/http", nil, &s.http); err != nil {
+		s.http, err = webapi.Status.Do(ctx, meshapi.New(api))
+		if err != nil {
 			return s, fmt.Errorf("list the host names: %w", err)
 		}
 	}
@@ -176,8 +179,8 @@ func takeSurvey(ctx context.Context, api client.APIClient, nodes []swarm.Node, l
 	if err != nil {
 		return s, err
 	}
-	var dataPlanes report.Checks
-	if err := meshapi.New(api).Get(ctx, report.NetPath+"checks", nil, &dataPlanes); err != nil {
+	dataPlanes, err := report.CheckNodes.Do(ctx, meshapi.New(api))
+	if err != nil {
 		return s, fmt.Errorf("check the firewalls of the nodes: %w", err)
 	}
 	s.size = len(dataPlanes.Reports)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"os/signal"
 	"syscall"
@@ -66,7 +65,7 @@ func (s *session) attach(ctx context.Context, state report.RunStatus, takeSignal
 	if !takeSignals() {
 		return errInterrupted
 	}
-	if _, err := s.api.Do(ctx, http.MethodPost, "/mesh/runs/"+state.TaskID+"/start", nil); err != nil {
+	if _, err := report.StartRun.For(state.TaskID).Do(ctx, s.api); err != nil {
 		return fmt.Errorf("it is unknown whether the command has started: %w", err)
 	}
 	// Nobody waits for these, because reads and writes of the standard streams cannot be canceled.

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"sync"
 
 	"github.com/docker/cli/cli"
@@ -61,15 +60,15 @@ func (s *session) run(interrupt context.Context, service string) error {
 	if err != nil {
 		return err
 	}
-	path := "/mesh/services/" + service + "/run"
+	run := report.Run
 	if s.req.Template != nil {
-		path += "-template"
+		run = report.RunTemplate
 	}
-	stream, err := s.api.Send(ctx, http.MethodPost, path, nil, bytes.NewReader(body))
+	resp, err := run.For(service).Open(ctx, s.api, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
-	background.Go(func() { s.receive(ctx, stream) })
+	background.Go(func() { s.receive(ctx, resp.Body) })
 	for first := true; ; first = false {
 		select {
 		case <-ctx.Done():
@@ -109,7 +108,7 @@ func (s *session) receive(ctx context.Context, stream io.ReadCloser) {
 func (s *session) renew(ctx context.Context, task string) error {
 	for tick.Sleep(ctx, store.OneOffLease/4) {
 		attempt, cancel := context.WithTimeout(ctx, store.OneOffLease)
-		_, err := s.api.Do(attempt, http.MethodPost, "/mesh/runs/"+task+"/renew", nil)
+		_, err := report.RenewRun.For(task).Do(attempt, s.api)
 		cancel()
 		if errors.Is(err, context.DeadlineExceeded) { // others may pass, and no lease expires without a leader
 			return lost("the manager")

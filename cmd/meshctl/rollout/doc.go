@@ -1,5 +1,5 @@
 // Package rollout waits until changed services run as requested, and explains why if they do not.
 //
-// Waiter polls the API. Package result turns each observation of a service into a verdict. A stack
-// has succeeded only when the leader has stored that.
+// Waiter polls the API, and package orchestrator/deploy/result decides from each observation whether a service has succeeded or failed. For
+// a stack, Waiter also waits until the leader has stored the result in the stack's history.
 package rollout

@@ -114,8 +114,8 @@ func (s Specs) CheckGrants(ctx context.Context, api client.APIClient, check repo
 		}
 		check.Services = append(check.Services, spec)
 	}
-	var checked report.StackChecked
-	if meshapi.New(api).Post(ctx, report.StacksPath+s.Name+"/check", check, &checked) != nil || checked.Refusal == "" {
+	checked, err := report.CheckStack.For(s.Name).Call(ctx, meshapi.New(api), check)
+	if err != nil || checked.Refusal == "" {
 		return nil //nolint:nilerr // the deploy reports the error
 	}
 	return errdefs.ErrPermissionDenied.WithMessage(checked.Refusal)

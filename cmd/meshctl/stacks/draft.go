@@ -1,27 +1,31 @@
-// Package stacks deploys a stack in one step, shows what that would change, and lists and undoes earlier deploys.
+// Package stacks deploys a stack atomically, shows what a deploy would change, and lists and rolls back earlier deploys.
+//
+// Apply sends the objects of a stack to a transaction on a manager, which the API calls a draft, and then commits it. A dry run asks for
+// the plan of the transaction instead. The requests are those of the Docker API, and Redirect sends them to the transaction.
 package stacks
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/report"
 )
 
 // draft is a copy of the cluster's state on a manager. Docker's client writes to it, because Redirect changes its requests.
 type draft struct {
 	api        meshapi.Client
-	path       string
+	id, path   string
 	redirected bool
 }
 
@@ -42,14 +46,14 @@ func Redirect(r *http.Request) error {
 
 // begin creates the draft, and returns the context for requests to it.
 func (d *draft) begin(ctx context.Context, docker client.APIClient, stack report.DraftRequest) (context.Context, error) {
-	var created report.Draft
-	if err := d.api.Post(ctx, report.DraftsPath+"create", stack, &created); err != nil {
+	created, err := report.CreateDraft.Call(ctx, d.api, stack)
+	if err != nil {
 		return nil, err
 	}
-	d.path = report.DraftsPath + created.ID
+	d.id, d.path = created.ID, report.DraftsPath+created.ID
 	ctx = context.WithValue(ctx, draftKey{}, d)
 	// Docker's client has a connection of its own, which a load balancer may have led to another manager.
-	_, err := docker.SecretList(ctx, client.SecretListOptions{Filters: client.Filters{}.Add("id", created.ID)})
+	_, err = docker.SecretList(ctx, client.SecretListOptions{Filters: client.Filters{}.Add("id", created.ID)})
 	if err == nil && !d.redirected {
 		err = errors.New("this client cannot send requests to a draft")
 	}
@@ -62,7 +66,7 @@ func (d *draft) end(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 	defer cancel()
 	if d.path != "" {
-		_, _ = d.api.Do(ctx, http.MethodDelete, d.path, nil)
+		_, _ = report.RemoveDraft.For(d.id).Do(ctx, d.api)
 	}
 }
 
@@ -86,10 +90,8 @@ func Deploy(ctx context.Context, docker client.APIClient, stack report.DraftRequ
 	if err := send(drafting); err != nil {
 		return done, fmt.Errorf("%w\nThe stack was not changed.", err) //nolint:staticcheck // a sentence for the user
 	}
-	body, err := d.api.Do(ctx, http.MethodPost, d.use("/commit"), url.Values{"name": {stack.Name}}) // the audit log records the name
-	if err == nil {
-		err = json.Unmarshal(body, &done)
-	}
+	query := url.Values{"name": {stack.Name}} // the audit log records the name
+	done, err = endpoint.Decode[report.Commit](d.api.Open(ctx, http.MethodPost, d.use("/commit"), query, nil))
 	return done, unknownOutcome(err)
 }
 
@@ -104,7 +106,7 @@ func dryRun(
 		err = send(drafting)
 	}
 	if err == nil {
-		err = d.api.Post(ctx, d.use("/plan"), nil, &p)
+		p, err = endpoint.Decode[report.Plan](d.api.Open(ctx, http.MethodPost, d.use("/plan"), nil, strings.NewReader("null")))
 	}
 	return p, err
 }

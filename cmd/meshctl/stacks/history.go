@@ -24,22 +24,21 @@ type row struct {
 	Images                              map[string]string
 }
 
-// pathOf returns the path of a request about a stack.
-func pathOf(stack, action string) (string, error) {
+// checkSegment returns an error if the name of a stack would change the route of a request.
+func checkSegment(stack string) error {
 	if strings.Trim(stack, ". ") == "" || strings.Contains(stack, "/") {
-		return "", fmt.Errorf("invalid stack name: %q", stack)
+		return fmt.Errorf("invalid stack name: %q", stack)
 	}
-	return report.StacksPath + stack + action, nil
+	return nil
 }
 
 // History prints the deploys of a stack, oldest first.
 func History(ctx context.Context, dockerCLI command.Cli, stack, format string) error {
-	path, err := pathOf(stack, "/history")
-	if err != nil {
+	if err := checkSegment(stack); err != nil {
 		return err
 	}
-	var all []report.Deploy
-	if err := meshapi.New(dockerCLI.Client()).Get(ctx, path, nil, &all); err != nil {
+	all, err := report.ListDeploys.For(stack).Do(ctx, meshapi.New(dockerCLI.Client()))
+	if err != nil {
 		return err
 	}
 	var rows []formatter.SubContext
@@ -85,12 +84,11 @@ func note(d report.Deploy) string {
 
 // Rollback returns a stack to an earlier deploy, prints what changes, and returns the services to wait for.
 func Rollback(ctx context.Context, dockerCLI command.Cli, stack string, req report.RollbackRequest) (changes []rollout.Change, _ error) {
-	path, err := pathOf(stack, "/rollback")
-	if err != nil {
+	if err := checkSegment(stack); err != nil {
 		return nil, err
 	}
-	var result report.Rollback
-	if err := meshapi.New(dockerCLI.Client()).Post(ctx, path, req, &result); err != nil {
+	result, err := report.RollBackStack.For(stack).Call(ctx, meshapi.New(dockerCLI.Client()), req)
+	if err != nil {
 		return nil, unknownOutcome(err)
 	}
 	fmt.Fprintf(dockerCLI.Out(), "Rollback of %s to deploy %d:\n", terminal.Printable(stack), result.Number)

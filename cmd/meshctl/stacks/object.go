@@ -25,6 +25,7 @@ func (o Object) Kind() string {
 	return "config"
 }
 
+// String returns the kind and the name, such as "secret shop_key".
 func (o Object) String() string { return o.Kind() + " " + o.Name }
 
 // find returns the ID of an object that has to exist.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/observe/usage"
-	"github.com/meshd/meshd/meshd/web/measure"
+	"github.com/meshd/meshd/meshd/routing/measure"
 )
 
 type requestRow struct {
@@ -41,8 +41,8 @@ func (p printer) requestRows(ctx context.Context) (rows []formatter.SubContext, 
 		names = []string{""}
 	}
 	for _, name := range names {
-		var report usage.RequestReport
-		if err := p.api.Get(ctx, usage.RequestsPath, url.Values{"service": {name}}, &report); err != nil {
+		report, err := usage.GetRequests.Query(url.Values{"service": {name}}).Do(ctx, p.api)
+		if err != nil {
 			return nil, err
 		}
 		p.warn(report.Missing)

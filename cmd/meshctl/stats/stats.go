@@ -1,4 +1,5 @@
-// Package stats prints the processor and memory usage of services and tasks, and their requests, for `meshctl service stats`.
+// Package stats implements "meshctl service stats". It prints the CPU and memory usage of services and tasks, and the rate, errors and
+// latency of their requests.
 package stats
 
 import (
@@ -76,8 +77,8 @@ func (p printer) usage(ctx context.Context) error {
 	}
 	var rows []formatter.SubContext
 	for _, name := range names {
-		var report usage.Report
-		if err := p.api.Get(ctx, usage.Path, url.Values{"service": {name}, "history": {strconv.FormatBool(p.History)}}, &report); err != nil {
+		report, err := usage.Get.Query(url.Values{"service": {name}, "history": {strconv.FormatBool(p.History)}}).Do(ctx, p.api)
+		if err != nil {
 			return err
 		}
 		for _, s := range report.Services {

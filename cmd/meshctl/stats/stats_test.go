@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/observe/usage"
-	"github.com/meshd/meshd/meshd/web/measure"
+	"github.com/meshd/meshd/meshd/routing/measure"
 )
 
 func TestPrint(t *testing.T) {
@@ -52,7 +52,7 @@ func TestPrint(t *testing.T) {
 func TestPrintRequests(t *testing.T) {
 	api := meshapi.New(clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case strings.HasSuffix(r.URL.Path, usage.Path), r.FormValue("service") == "idle":
+		case strings.HasSuffix(r.URL.Path, usage.Get.Path), r.FormValue("service") == "idle":
 			clitest.Answer(usage.Report{Services: []usage.Service{{Name: "api"}}})(w, r)
 		case r.FormValue("service") == "engine":
 			http.Error(w, `{"message":"page not found"}`, http.StatusNotFound)

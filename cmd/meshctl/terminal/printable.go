@@ -1,4 +1,5 @@
-// Package terminal prints tables, asks the user, and keeps a terminal from interpreting the cluster's text.
+// Package terminal prints tables and prompts the user. It also escapes control characters in text that comes from the cluster, so that a
+// name or a log line cannot send commands to the user's terminal.
 package terminal
 
 import (

@@ -17,14 +17,14 @@ import (
 
 	"github.com/docker/cli/cli/command"
 
-	"github.com/meshd/meshd/cmd/meshctl/backups"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/api/endpoint"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 )
 
-// Export writes a volume to a tar file. "-" is standard output.
-func Export(ctx context.Context, dockerCLI command.Cli, name, node, file string) error {
+// exportVolume writes a volume to a tar file. "-" is standard output.
+func exportVolume(ctx context.Context, dockerCLI command.Cli, name, node, file string) error {
 	if file == "-" && dockerCLI.Out().IsTerminal() {
 		return errors.New("a tar file is not text for a terminal: name a file with --output, or redirect the output")
 	}
@@ -32,36 +32,34 @@ func Export(ctx context.Context, dockerCLI command.Cli, name, node, file string)
 		return errors.New("an export is not compressed: name a .tar file, or pipe the output through gzip or zstd")
 	}
 	query := url.Values{"node": {node}, "trailers": {"1"}}
-	resp, err := postArchive(ctx, dockerCLI, name, "export", query, nil)
+	resp, err := postArchive(ctx, dockerCLI, volumesapi.Export.Query(query), name, nil)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	err = backups.WriteFile(dockerCLI.Out(), file, func(w io.Writer) error {
+	err = terminal.WriteFile(dockerCLI.Out(), file, func(w io.Writer) error {
 		if _, err := io.Copy(w, resp.Body); err != nil {
 			return fmt.Errorf("the export is incomplete: %w", err)
 		}
-		if result := trailer(resp, report.ExportResult); result != report.ExportComplete {
+		if result := trailer(resp, volumesapi.ExportResult); result != volumesapi.ExportComplete {
 			return fmt.Errorf("the export is incomplete: %s", cmp.Or(result, "its result is missing; does a proxy drop HTTP trailers?"))
 		}
 		return nil
 	})
-	if warning := trailer(resp, report.ExportWarning); warning != "" {
+	if warning := trailer(resp, volumesapi.ExportWarning); warning != "" {
 		fmt.Fprintf(dockerCLI.Err(), "Warning: %s.\n", warning)
 	}
 	return err
 }
 
-// postArchive sends a request for an export or an import.
-func postArchive(ctx context.Context, dockerCLI command.Cli, name, action string, query url.Values, body io.Reader) (*http.Response, error) {
+// postArchive sends the request for an export or an import of a volume.
+func postArchive[In, Out any](
+	ctx context.Context, dockerCLI command.Cli, e endpoint.Endpoint[In, Out], name string, body io.Reader,
+) (*http.Response, error) {
 	if strings.Trim(name, ".") == "" || strings.Contains(name, "/") { // it would change the route
 		return nil, fmt.Errorf("invalid volume name %q", name)
 	}
-	resp, err := meshapi.New(dockerCLI.Client()).Open(ctx, http.MethodPost, "/mesh/volumes/"+name+"/"+action, query, body)
-	if err != nil {
-		return nil, err
-	}
-	return resp, nil
+	return e.For(name).Open(ctx, meshapi.New(dockerCLI.Client()), body)
 }
 
 func trailer(resp *http.Response, name string) string {
@@ -69,15 +67,15 @@ func trailer(resp *http.Response, name string) string {
 	return terminal.Printable(text)
 }
 
-// ImportOptions contains the flags of volume import.
-type ImportOptions struct {
+// importOptions contains the flags of volume import.
+type importOptions struct {
 	Node  string
 	Strip uint8
 	Yes   bool
 }
 
-// Import creates or replaces a volume with the content of a tar file. "-" is standard input.
-func Import(ctx context.Context, dockerCLI command.Cli, name, file string, o ImportOptions) error {
+// importVolume creates or replaces a volume with the content of a tar file. "-" is standard input.
+func importVolume(ctx context.Context, dockerCLI command.Cli, name, file string, o importOptions) error {
 	in, err := openArchive(dockerCLI, file)
 	if err != nil {
 		return err
@@ -88,19 +86,19 @@ func Import(ctx context.Context, dockerCLI command.Cli, name, file string, o Imp
 		return err
 	}
 	query := url.Values{"node": {plan.NodeID}, "strip-components": {strconv.Itoa(int(o.Strip))}, "replace": {strconv.FormatBool(o.Yes || plan.Replaces != "")}}
-	upload, err := postArchive(ctx, dockerCLI, name, "import", query, in)
+	upload, err := postArchive(ctx, dockerCLI, volumesapi.Import.Query(query), name, in)
 	if err != nil {
 		return err
 	}
 	defer upload.Body.Close() // the file is sent while the response is open
-	var op report.VolumeOp
+	var op volumesapi.VolumeOp
 	if err := json.NewDecoder(upload.Body).Decode(&op); err != nil {
 		return err
 	}
 	if op, err = Follow(ctx, dockerCLI, op.ID); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(dockerCLI.Out(), "Imported %s into volume %s on %s.\n", byteSize(op.Bytes), name, op.To)
+	_, err = fmt.Fprintf(dockerCLI.Out(), "Imported %s into volume %s on %s.\n", ByteSize(op.Bytes), name, op.To)
 	return err
 }
 
@@ -118,16 +116,13 @@ func openArchive(dockerCLI command.Cli, file string) (io.ReadCloser, error) {
 }
 
 // confirmImport returns the plan of an import. It asks the user if that replaces a volume.
-func confirmImport(ctx context.Context, dockerCLI command.Cli, name string, o ImportOptions) (plan report.ImportPlan, _ error) {
-	resp, err := postArchive(ctx, dockerCLI, name, "import", url.Values{"node": {o.Node}, "dry-run": {"1"}}, nil)
+func confirmImport(ctx context.Context, dockerCLI command.Cli, name string, o importOptions) (volumesapi.ImportPlan, error) {
+	dryRun := volumesapi.Import.Query(url.Values{"node": {o.Node}, "dry-run": {"1"}})
+	plan, err := endpoint.Decode[volumesapi.ImportPlan](postArchive(ctx, dockerCLI, dryRun, name, nil))
 	if err != nil {
 		return plan, err
 	}
-	defer resp.Body.Close()
-	if err := json.NewDecoder(resp.Body).Decode(&plan); err != nil {
-		return plan, err
-	}
-	text := replacesDirectory(ctx, dockerCLI, name, plan.NodeID, plan.Hostname)
+	text := ReplacesDirectory(ctx, dockerCLI, name, plan.NodeID, plan.Hostname)
 	switch {
 	case text != "":
 		text += " The former ones are kept in a new volume."

@@ -12,8 +12,8 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
-// replacesDirectory returns a sentence that names the directory into which new data for a volume goes, or "" if the volume is a plain one.
-func replacesDirectory(ctx context.Context, dockerCLI command.Cli, name, nodeID, hostname string) string {
+// ReplacesDirectory returns a sentence that names the directory into which new data for a volume goes, or "" if the volume is a plain one.
+func ReplacesDirectory(ctx context.Context, dockerCLI command.Cli, name, nodeID, hostname string) string {
 	options := optionsOf(ctx, dockerCLI, name, nodeID)
 	if !strings.Contains(options["o"], "bind") {
 		return ""

@@ -17,14 +17,15 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 	"github.com/meshd/meshd/meshd/report"
 )
 
 // warningTimeout limits the requests for a warning. A node must be able to leave a swarm that does not respond.
 const warningTimeout = 3 * time.Second
 
-// Drain drains a node. With wait, it returns when nothing more will leave the node, or after timeout unless that is zero.
-func Drain(ctx context.Context, dockerCLI command.Cli, ref string, wait bool, timeout time.Duration) error {
+// drainNode drains a node. With wait, it returns when nothing more will leave the node, or after timeout unless that is zero.
+func drainNode(ctx context.Context, dockerCLI command.Cli, ref string, wait bool, timeout time.Duration) error {
 	id, err := setDrained(ctx, dockerCLI.Client(), ref)
 	if err != nil {
 		return err
@@ -92,8 +93,7 @@ func awaitDrain(ctx context.Context, dockerCLI command.Cli, id string, timeout t
 	printed := map[report.Remnant]bool{}
 	var mounts []report.Remnant
 	for began := time.Now(); ; {
-		var left report.Remains
-		err := poll(ctx, api, report.RemainsPath+id, url.Values{"containers": {"1"}}, &left)
+		left, err := poll(ctx, api, volumesapi.Remains.For(id).Query(url.Values{"containers": {"1"}}))
 		for _, r := range mounts { // the manager forgets a mount with the last task that had it
 			if !slices.ContainsFunc(left.Items, func(now report.Remnant) bool { return now.Kind == r.Kind && now.Name == r.Name }) {
 				left.Items = append(left.Items, r)
@@ -130,15 +130,15 @@ func printRemains(dockerCLI command.Cli, items []report.Remnant) error {
 	return terminal.WriteRows(dockerCLI.Out(), formatter.TableFormatKey, "table {{.Kind}}\t{{.Name}}\t{{.Reason}}", header, rows)
 }
 
-// WarnOfRemoval names the data of services on nodes that are about to be removed. It reports whether a manager has answered.
-func WarnOfRemoval(ctx context.Context, dockerCLI command.Cli, nodes []string) (answered bool) {
+// warnOfRemoval names the data of services on nodes that are about to be removed. It reports whether a manager has answered.
+func warnOfRemoval(ctx context.Context, dockerCLI command.Cli, nodes []string) (answered bool) {
 	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
 	defer cancel()
 	api := meshapi.NewLasting(dockerCLI.Client())
 	defer api.Close()
 	for _, ref := range nodes {
-		var left report.Remains
-		answered = api.Get(ctx, report.RemainsPath+ref, nil, &left) == nil
+		left, err := volumesapi.Remains.For(ref).Do(ctx, api)
+		answered = err == nil
 		var names []string
 		for _, r := range left.Items {
 			if r.Kind == report.RemnantVolume && !r.Spare {
@@ -150,13 +150,13 @@ func WarnOfRemoval(ctx context.Context, dockerCLI command.Cli, nodes []string) (
 	return answered
 }
 
-// WarnOfLeaving does the same for the daemon's own node. A worker knows only which volumes the containers of its tasks have.
-func WarnOfLeaving(ctx context.Context, dockerCLI command.Cli) {
+// warnOfLeaving does the same for the daemon's own node. A worker knows only which volumes the containers of its tasks have.
+func warnOfLeaving(ctx context.Context, dockerCLI command.Cli) {
 	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
 	defer cancel()
 	self, err := dockerCLI.Client().Info(ctx, client.InfoOptions{})
 	id := self.Info.Swarm.NodeID
-	if err != nil || id == "" || WarnOfRemoval(ctx, dockerCLI, []string{id}) {
+	if err != nil || id == "" || warnOfRemoval(ctx, dockerCLI, []string{id}) {
 		return
 	}
 	tasks, _ := dockerCLI.Client().ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("label", "com.docker.swarm.node.id="+id)})

@@ -16,12 +16,13 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/internal/tick"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/api/endpoint"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 )
 
 const (
-	// managerPatience is how long a command that waits does without an answer, as during an election or a restart of meshd.
-	managerPatience = 2 * time.Minute
+	// managerTimeout is how long a command that waits does without an answer, as during an election or a restart of meshd.
+	managerTimeout = 2 * time.Minute
 	// pollTimeout limits one request, and pollPause is the time until the next.
 	pollTimeout, pollPause = 40 * time.Second, 500 * time.Millisecond
 	// logInterval is the time between two lines about the same step if the output is no terminal.
@@ -30,13 +31,13 @@ const (
 
 // Follow prints the progress of an operation until it ends, and then the volumes that it has kept. It returns an error unless the operation
 // is done.
-func Follow(ctx context.Context, dockerCLI command.Cli, id string) (report.VolumeOp, error) {
+func Follow(ctx context.Context, dockerCLI command.Cli, id string) (volumesapi.VolumeOp, error) {
 	api := meshapi.NewLasting(dockerCLI.Client())
 	defer api.Close()
 	status := statusLine{out: terminal.Unfiltered(dockerCLI.Err())}
 	for uploading := false; ; {
-		var op report.VolumeOp
-		if err := poll(ctx, api, report.VolumeOpsPath+"/"+id, url.Values{"wait": {"1"}}, &op); err != nil {
+		op, err := poll(ctx, api, volumesapi.InspectOperation.For(id).Query(url.Values{"wait": {"1"}}))
+		if err != nil {
 			status.end()
 			if uploading { // an import needs its client
 				return op, fmt.Errorf(`%w; "meshctl volume wait %s" tells whether the whole archive has arrived`, err, id)
@@ -61,16 +62,16 @@ func Follow(ctx context.Context, dockerCLI command.Cli, id string) (report.Volum
 }
 
 // poll sends a GET request, and repeats it while the manager cannot answer.
-func poll(ctx context.Context, api meshapi.Client, path string, query url.Values, out any) error {
+func poll[Out any](ctx context.Context, api meshapi.Client, e endpoint.Endpoint[endpoint.None, Out]) (Out, error) {
 	for began := time.Now(); ; {
 		attempt, cancel := context.WithTimeout(ctx, pollTimeout)
-		err := api.Get(attempt, path, query, out)
+		out, err := e.Do(attempt, api)
 		cancel()
-		if err == nil || errdefs.IsNotFound(err) || time.Since(began) > managerPatience {
-			return err
+		if err == nil || errdefs.IsNotFound(err) || time.Since(began) > managerTimeout {
+			return out, err
 		}
 		if !tick.Sleep(ctx, pollPause) {
-			return ctx.Err()
+			return out, ctx.Err()
 		}
 	}
 }
@@ -82,17 +83,18 @@ func keptUntil(t time.Time) string {
 	return "until " + t.Local().Format("2006-01-02 15:04 MST")
 }
 
-func byteSize(n int64) string { return units.HumanSizeWithPrecision(float64(n), 3) }
+// ByteSize returns a number of bytes as text with a decimal unit, such as "1.25GB".
+func ByteSize(n int64) string { return units.HumanSizeWithPrecision(float64(n), 3) }
 
 // amountDone returns the text that follows the step of an operation.
-func amountDone(op report.VolumeOp) string {
+func amountDone(op volumesapi.VolumeOp) string {
 	switch {
 	case op.Done <= 0:
 		return ""
 	case op.Total < op.Done:
-		return ", " + byteSize(op.Done)
+		return ", " + ByteSize(op.Done)
 	}
-	return ", " + byteSize(op.Done) + " of " + byteSize(op.Total)
+	return ", " + ByteSize(op.Done) + " of " + ByteSize(op.Total)
 }
 
 // statusLine prints a line for each step. On a terminal, it updates the amount in place.

@@ -10,12 +10,12 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 )
 
-// AnnounceDrain says how many members of each replicated database the drain of a node will leave. At a terminal, it asks before one
+// announceDrain says how many members of each replicated database the drain of a node will leave. At a terminal, it asks before one
 // loses its majority.
-func AnnounceDrain(ctx context.Context, dockerCLI command.Cli, node string) error {
+func announceDrain(ctx context.Context, dockerCLI command.Cli, node string) error {
 	return announce(dockerCLI, "After the drain, ", membersAfter(ctx, dockerCLI, url.Values{"drain": {node}}))
 }
 
@@ -25,18 +25,18 @@ func AnnounceScaling(ctx context.Context, dockerCLI command.Cli, service, replic
 		return nil
 	}
 	all := membersAfter(ctx, dockerCLI, url.Values{"service": {service}, "replicas": {replicas}})
-	return announce(dockerCLI, "After this change, ", slices.DeleteFunc(all, func(m report.Members) bool { return m.Majority }))
+	return announce(dockerCLI, "After this change, ", slices.DeleteFunc(all, func(m volumesapi.Members) bool { return m.Majority }))
 }
 
 // membersAfter returns nil if the manager does not respond, or refuses. The command itself reports a wrong name or number.
-func membersAfter(ctx context.Context, dockerCLI command.Cli, change url.Values) (all []report.Members) {
+func membersAfter(ctx context.Context, dockerCLI command.Cli, change url.Values) []volumesapi.Members {
 	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
 	defer cancel()
-	_ = meshapi.New(dockerCLI.Client()).Get(ctx, report.MembersPath, change, &all)
+	all, _ := volumesapi.ListMembers.Query(change).Do(ctx, meshapi.New(dockerCLI.Client()))
 	return all
 }
 
-func announce(dockerCLI command.Cli, when string, all []report.Members) error {
+func announce(dockerCLI command.Cli, when string, all []volumesapi.Members) error {
 	harmful := false
 	for _, m := range all {
 		text := when + terminal.Printable(m.Says) + "."

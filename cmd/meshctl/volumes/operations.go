@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 )
 
 // checkSegment returns an error if a name would change the route of a request.
@@ -25,13 +25,13 @@ func checkSegment(name string) error {
 	return nil
 }
 
-// Move moves a volume, and waits for that unless detach is set.
-func Move(ctx context.Context, dockerCLI command.Cli, name string, req report.MoveRequest, detach bool) error {
+// moveVolume moves a volume, and waits for that unless detach is set.
+func moveVolume(ctx context.Context, dockerCLI command.Cli, name string, req volumesapi.MoveRequest, detach bool) error {
 	if err := checkSegment(name); err != nil {
 		return err
 	}
-	var op report.VolumeOp
-	if err := meshapi.New(dockerCLI.Client()).Post(ctx, "/mesh/volumes/"+name+"/move", req, &op); err != nil {
+	op, err := volumesapi.Move.For(name).Call(ctx, meshapi.New(dockerCLI.Client()), req)
+	if err != nil {
 		return err
 	}
 	if detach {
@@ -41,13 +41,13 @@ func Move(ctx context.Context, dockerCLI command.Cli, name string, req report.Mo
 	return printResult(ctx, dockerCLI, op.ID)
 }
 
-// Wait follows the operation with an ID, or that on a volume.
-func Wait(ctx context.Context, dockerCLI command.Cli, ref string) error {
+// waitForOperation follows the operation with an ID, or that on a volume.
+func waitForOperation(ctx context.Context, dockerCLI command.Cli, ref string) error {
 	if err := checkSegment(ref); err != nil {
 		return err
 	}
-	var op report.VolumeOp
-	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.VolumeOpsPath+"/"+ref, nil, &op); err != nil {
+	op, err := volumesapi.InspectOperation.For(ref).Do(ctx, meshapi.New(dockerCLI.Client()))
+	if err != nil {
 		return err
 	}
 	return printResult(ctx, dockerCLI, op.ID)
@@ -62,16 +62,16 @@ func printResult(ctx context.Context, dockerCLI command.Cli, id string) error {
 	return err
 }
 
-// Cancel gives up an operation, and waits until it has ended.
-func Cancel(ctx context.Context, dockerCLI command.Cli, ref string) error {
+// cancelOperation gives up an operation, and waits until it has ended.
+func cancelOperation(ctx context.Context, dockerCLI command.Cli, ref string) error {
 	if err := checkSegment(ref); err != nil {
 		return err
 	}
-	var op report.VolumeOp
-	if err := meshapi.New(dockerCLI.Client()).Post(ctx, report.VolumeOpsPath+"/"+ref+"/cancel", nil, &op); err != nil {
+	op, err := volumesapi.CancelOperation.For(ref).Do(ctx, meshapi.New(dockerCLI.Client()))
+	if err != nil {
 		return err
 	}
-	op, err := Follow(ctx, dockerCLI, op.ID)
+	op, err = Follow(ctx, dockerCLI, op.ID)
 	if !op.Failed() {
 		return cmp.Or(err, fmt.Errorf("it was too late to cancel: the %s is done", op.Action))
 	}
@@ -88,10 +88,10 @@ type operationRow struct {
 	ID, Action, Cause, Volumes, Service, Nodes, Phase, Created, Details string
 }
 
-// PrintOperations prints the operations on a volume, or all if name is empty.
-func PrintOperations(ctx context.Context, dockerCLI command.Cli, name, format string) error {
-	var ops []report.VolumeOp
-	if err := meshapi.New(dockerCLI.Client()).Get(ctx, report.VolumeOpsPath, url.Values{"volume": {name}}, &ops); err != nil {
+// printOperations prints the operations on a volume, or all if name is empty.
+func printOperations(ctx context.Context, dockerCLI command.Cli, name, format string) error {
+	ops, err := volumesapi.ListOperations.Query(url.Values{"volume": {name}}).Do(ctx, meshapi.New(dockerCLI.Client()))
+	if err != nil {
 		return err
 	}
 	var rows []formatter.SubContext
@@ -109,7 +109,7 @@ func PrintOperations(ctx context.Context, dockerCLI command.Cli, name, format st
 	return terminal.WriteRows(dockerCLI.Out(), cmp.Or(format, formatter.TableFormatKey), table, header, rows)
 }
 
-func routeOf(op report.VolumeOp) string {
+func routeOf(op volumesapi.VolumeOp) string {
 	if op.Action == "move" {
 		return op.From + " to " + op.To
 	}
@@ -117,12 +117,12 @@ func routeOf(op report.VolumeOp) string {
 }
 
 // detailsOf returns the progress of an operation, or its result.
-func detailsOf(op report.VolumeOp) string {
+func detailsOf(op volumesapi.VolumeOp) string {
 	switch {
 	case !op.Ended() || op.Failed():
 		return cmp.Or(op.Step, op.Error) + amountDone(op)
 	case op.Held > 0:
-		return fmt.Sprintf("%s, paused for %.1fs", byteSize(op.Bytes), op.Held.Seconds())
+		return fmt.Sprintf("%s, paused for %.1fs", ByteSize(op.Bytes), op.Held.Seconds())
 	}
-	return byteSize(op.Bytes)
+	return ByteSize(op.Bytes)
 }

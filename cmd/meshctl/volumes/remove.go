@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 )
 
 // OnNode calls fn with a client that can inspect and remove the volumes of a node.
@@ -32,18 +32,22 @@ func RemoveOn(ctx context.Context, dockerCLI command.Cli, node, name string, for
 	})
 }
 
-// CheckHere returns an error if only other nodes than the connected one have a volume. Workers and managers without a leader cannot tell.
-func CheckHere(ctx context.Context, dockerCLI command.Cli, name string) error {
+// checkHere returns an error if only other nodes than the connected one have a volume. Workers and managers without a leader cannot tell.
+func checkHere(ctx context.Context, dockerCLI command.Cli, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	api := dockerCLI.Client()
-	var copies []report.Volume
-	if _, err := api.VolumeInspect(ctx, name, client.VolumeInspectOptions{}); !errdefs.IsNotFound(err) || meshapi.New(api).Get(ctx, "/mesh/volumes", nil, &copies) != nil {
+	if _, err := api.VolumeInspect(ctx, name, client.VolumeInspectOptions{}); !errdefs.IsNotFound(err) {
 		return nil
 	}
-	copies = slices.DeleteFunc(copies, func(v report.Volume) bool { return v.Name != name })
+	copies, err := volumesapi.List.Do(ctx, meshapi.New(api))
+	if err != nil {
+		return nil //nolint:nilerr // this node cannot tell
+	}
+	copies = slices.DeleteFunc(copies, func(v volumesapi.Volume) bool { return v.Name != name })
 	info, err := api.Info(ctx, client.InfoOptions{})
-	if err != nil || len(copies) == 0 || slices.ContainsFunc(copies, func(v report.Volume) bool { return v.NodeID == info.Info.Swarm.NodeID }) {
+	if err != nil || len(copies) == 0 ||
+		slices.ContainsFunc(copies, func(v volumesapi.Volume) bool { return v.NodeID == info.Info.Swarm.NodeID }) {
 		return err
 	}
 	return fmt.Errorf(`volume %s is on node %s, not on this one: use "meshctl volume rm --node %[2]s %[1]s"`, name, copies[0].Hostname)

@@ -1,12 +1,14 @@
-// Package volumes lists, moves, backs up and restores the volumes of all nodes, for `meshctl volume`.
+// Package volumes extends "meshctl volume" from one node to the whole cluster. It lists, moves, exports, imports, releases and removes the
+// volumes of all nodes. It also implements "meshctl node drain", and warns of the data that stays on a node that leaves.
+//
+// A move, an import, a backup or a restore is an operation that runs in the cluster. Follow prints its progress until it ends. Package
+// backups has the commands for backups.
 package volumes
 
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strings"
 
@@ -17,7 +19,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 )
 
 // volumeRow is a volume on a node.
@@ -26,8 +28,8 @@ type volumeRow struct {
 	Name, Node, Size, Services, Notes string
 }
 
-// Print prints the volumes of all nodes.
-func Print(dockerCLI command.Cli, format string, list []report.Volume) error {
+// printVolumes prints the volumes of all nodes.
+func printVolumes(dockerCLI command.Cli, format string, list []volumesapi.Volume) error {
 	rows := make([]formatter.SubContext, 0, len(list))
 	for _, v := range list {
 		row := volumeRow{Name: v.Name, Node: v.Hostname, Size: "N/A", Services: strings.Join(v.Services, ", "), Notes: volumeNotes(v)}
@@ -40,7 +42,7 @@ func Print(dockerCLI command.Cli, format string, list []report.Volume) error {
 	return terminal.WriteRows(dockerCLI.Out(), format, "table {{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Notes}}", header, rows)
 }
 
-func volumeNotes(v report.Volume) string {
+func volumeNotes(v volumesapi.Volume) string {
 	var notes []string
 	switch {
 	case v.Outdated:
@@ -79,17 +81,10 @@ func volumeNotes(v report.Volume) string {
 	return strings.Join(notes, "; ")
 }
 
-// Release releases the copies of a volume after a confirmation.
-func Release(ctx context.Context, dockerCLI command.Cli, name, node string, yes bool) error {
-	release := func(query url.Values) (copies []report.Volume, err error) {
-		body, err := meshapi.New(dockerCLI.Client()).Do(ctx, http.MethodPost, "/mesh/volumes/"+url.PathEscape(name)+"/release", query)
-		if err != nil {
-			return nil, err
-		}
-		err = json.Unmarshal(body, &copies)
-		return copies, err
-	}
-	copies, err := release(url.Values{"node": {node}, "dry-run": {"1"}})
+// releaseVolume releases the copies of a volume after a confirmation.
+func releaseVolume(ctx context.Context, dockerCLI command.Cli, name, node string, yes bool) error {
+	api, e := meshapi.New(dockerCLI.Client()), volumesapi.Release.For(url.PathEscape(name))
+	copies, err := e.Query(url.Values{"node": {node}, "dry-run": {"1"}}).Do(ctx, api)
 	if err != nil {
 		return err
 	}
@@ -102,7 +97,7 @@ func Release(ctx context.Context, dockerCLI command.Cli, name, node string, yes 
 		}
 	}
 	for _, c := range copies { // only those that the user has seen
-		if _, err := release(url.Values{"node": {c.NodeID}}); err != nil {
+		if _, err := e.Query(url.Values{"node": {c.NodeID}}).Do(ctx, api); err != nil {
 			return err
 		}
 	}
@@ -111,7 +106,7 @@ func Release(ctx context.Context, dockerCLI command.Cli, name, node string, yes 
 }
 
 // releaseWarning says what happens if a copy is released.
-func releaseWarning(c report.Volume) string {
+func releaseWarning(c volumesapi.Volume) string {
 	if c.Outdated && c.Replaced {
 		return fmt.Sprintf("Tasks go on with the OLDER data in volume %s on node %s. Backups and other copies stay.", c.Name, c.Hostname)
 	}

@@ -1,5 +1,8 @@
-// Command archive writes an archive with one program to standard output, or the version for its name. Unlike those of tar, gzip and
-// zip, its bytes depend only on the version of Go. SOURCE_DATE_EPOCH is the time of the file.
+// Command archive writes a release archive that contains one program to standard output. It can also print the version for the name of the
+// archive.
+//
+// The output is reproducible. Unlike that of tar, gzip and zip, it depends only on the version of Go. SOURCE_DATE_EPOCH sets the
+// modification time of the program.
 package main
 
 import (

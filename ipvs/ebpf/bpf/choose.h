@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0 */
 /*
  * The choice of a backend for a new connection, by a packet or a socket. The slots
- * contain the weights: see ../slots.go.
+ * contain the weights: see ../internal/slots/slots.go.
  */
 #ifndef MESH_IPVS_CHOOSE_H
 #define MESH_IPVS_CHOOSE_H

@@ -1,8 +1,13 @@
-// Package allow decides what a deployer may write into the specs of a stack.
+// Package allow checks the specs that a user with the role deployer writes against an allowlist.
 //
-// fields.go and labels.go have a decision for each field and label, and refuse what they do not list. An admin may have put more into a
-// service. If that gives power to the service's code, as a capability does, deployers can neither change nor enter the service (Confined).
-// If it only concerns what meshd does around the tasks, as a log driver does, they may keep it as it is.
+// [Service], [Template], [Network] and [File] check one object each. fields.go and labels.go have a decision for each field and label, and
+// reject everything that they do not list. An admin can grant a stack more, such as host names, ports, images and host paths; see [Grant].
+//
+// An admin may also have added settings to a service that its deployers could not set. There are two cases:
+//
+//   - The setting gives privileges to the service's code, as a capability does. Deployers can then neither change the service nor run
+//     commands in it; see [Confined].
+//   - The setting only affects what meshd does around the tasks, as a log driver does. Deployers may then keep it unchanged.
 package allow
 
 import (

@@ -11,7 +11,7 @@ import (
 	"github.com/distribution/reference"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

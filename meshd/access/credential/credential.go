@@ -1,6 +1,7 @@
-// Package credential issues the certificates and tokens of users, and recognizes them.
+// Package credential issues and verifies the client certificates and bearer tokens of API users.
 //
-// The store has the digest of each. A request therefore needs no check of a signature, and the authority's key alone makes nobody a user.
+// [Issue] stores the digest of each credential, and [Proof.Find] looks up what a client has presented. A request therefore needs no
+// signature check, and the CA's key alone is not enough to create a user.
 package credential
 
 import (

@@ -19,8 +19,8 @@ import (
 const (
 	// maxName keeps a name from being shortened when its former data is kept.
 	maxName = 200
-	// maxClaims limits the names of volumes that one stack holds.
-	maxClaims = 500
+	// maxOwned limits the names of volumes that one stack holds.
+	maxOwned = 500
 )
 
 var plainOptions = volumes.Checksum("", nil)
@@ -40,9 +40,9 @@ func candidates(name string) iter.Seq[string] {
 	}
 }
 
-func claimsFor(v *store.View, name string) *store.Claims {
+func ownersFor(v *store.View, name string) *store.VolumeOwners {
 	prefix, _, _ := strings.Cut(name, "_")
-	return cmp.Or(v.Claims(prefix), &store.Claims{Prefix: prefix})
+	return cmp.Or(v.VolumeOwners(prefix), &store.VolumeOwners{Prefix: prefix})
 }
 
 // OfVolume returns the stack of a volume, of its kept copies and of its backups, or "" if there is none. That is the stack that has claimed
@@ -53,7 +53,7 @@ func OfVolume(v *store.View, name string) (stack string) {
 	if slices.ContainsFunc(v.VolumesNamed(name), func(c *store.Volume) bool { return c.Remote || c.Options != 0 && c.Options != plainOptions }) {
 		return ""
 	}
-	for pattern, claimant := range claimsFor(v, name).Volumes {
+	for pattern, claimant := range ownersFor(v, name).Volumes {
 		if covers(pattern, name) {
 			return claimant
 		}
@@ -121,7 +121,7 @@ func CheckName(v *store.View, stack, name string) error {
 			return errTaken(stack, name)
 		}
 	}
-	for other, claimant := range claimsFor(v, name).Volumes {
+	for other, claimant := range ownersFor(v, name).Volumes {
 		if claimant != stack && overlap(name, other) {
 			return errTaken(stack, name)
 		}
@@ -177,13 +177,13 @@ func namesInUse(v *store.View) map[string]string {
 	return all
 }
 
-// Mounted returns the patterns of a service's volumes, for Claim. s may be nil.
+// Mounted returns the patterns of a service's volumes, for RecordVolumes. s may be nil.
 func Mounted(s *store.Service) []string { return slices.Collect(maps.Keys(maps.Collect(mounted(s)))) }
 
-// Claim records which of the volumes that a stack had, or wants, are its own or free. Call it once in a transaction.
+// RecordVolumes records which of the volumes that a stack had, or wants, are its own or free. Call it once in a transaction.
 // Others may be granted by name, so it refuses only a new pattern.
-func Claim(tx *store.Tx, stack string, had, wants []string) error {
-	next, added := *claimsFor(tx.View, stack), map[string]string{}
+func RecordVolumes(tx *store.Tx, stack string, had, wants []string) error {
+	next, added := *ownersFor(tx.View, stack), map[string]string{}
 	for _, name := range slices.Concat(had, wants) {
 		literal, known := !strings.ContainsAny(name, wildcards), slices.Contains(had, name)
 		var err error
@@ -207,7 +207,7 @@ func Claim(tx *store.Tx, stack string, had, wants []string) error {
 	all := map[string]string{}
 	maps.Copy(all, next.Volumes)
 	full := func() bool {
-		return len(added)+len(slices.DeleteFunc(slices.Collect(maps.Values(all)), func(s string) bool { return s != stack })) > maxClaims
+		return len(added)+len(slices.DeleteFunc(slices.Collect(maps.Values(all)), func(s string) bool { return s != stack })) > maxOwned
 	}
 	if full() { // not sooner, since a node may have yet to report the volume of a removed service
 		used := slices.Collect(maps.Keys(namesInUse(tx.View)))
@@ -216,7 +216,7 @@ func Claim(tx *store.Tx, stack string, had, wants []string) error {
 		})
 	}
 	if full() {
-		return denied("stack %s would have more than %d volumes: remove some", stack, maxClaims)
+		return denied("stack %s would have more than %d volumes: remove some", stack, maxOwned)
 	}
 	maps.Copy(all, added)
 	next.Volumes = all
@@ -229,7 +229,7 @@ func Claim(tx *store.Tx, stack string, had, wants []string) error {
 func CheckCollision(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error {
 	next := &store.Service{Service: swarm.Service{Spec: *spec}}
 	for name := range mounted(next) {
-		for pattern, claimant := range claimsFor(v, name).Volumes {
+		for pattern, claimant := range ownersFor(v, name).Volumes {
 			if claimant != next.Stack() && strings.HasPrefix(name, next.Stack()+"_") && overlap(pattern, name) && !slices.Contains(Mounted(old), name) {
 				return denied("volume %s belongs to another stack, whose deployers can read and change it: choose another name", name)
 			}

@@ -1,7 +1,7 @@
-// Package owner says to which stack an object belongs.
+// Package owner determines which stack an object belongs to, for access control.
 //
-// The stored label of a service, network, secret or config counts, because restricted users can only give a new object one of their own
-// stacks, and can never change it. Volumes have no stored label; see OfVolume.
+// A service, network, secret or config belongs to the stack in its stored label. That label can be trusted, because restricted users can
+// only set it to one of their own stacks, and can never change it. Volumes have no stored label; see [OfVolume].
 package owner
 
 import (

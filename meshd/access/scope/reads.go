@@ -1,4 +1,7 @@
-// Package scope decides which objects a restricted user reads and writes.
+// Package scope limits which stored objects a restricted user can read and write.
+//
+// [Scope] implements store.Scope. The store calls [Scope.Sees] to filter what the user reads, and [Scope.Check] to authorize each
+// transaction. Only admins can read or write the kinds of objects that have no rule here.
 package scope
 
 import (
@@ -33,7 +36,7 @@ var audiences = map[store.Kind]audience{
 
 	store.KindService: itsStack, store.KindSpec: itsStack, store.KindTask: itsStack, store.KindNetwork: itsStack,
 	store.KindSecret: itsStack, store.KindConfig: itsStack, store.KindContent: itsStack, store.KindImage: itsStack,
-	store.KindDeploy: itsStack, store.KindRevision: itsStack, store.KindStack: itsStack, store.KindClaims: itsStack,
+	store.KindDeploy: itsStack, store.KindRevision: itsStack, store.KindStack: itsStack, store.KindVolumeOwners: itsStack,
 	store.KindOrigin: itsStack,
 	store.KindVolume: itsStack, store.KindVolumeOp: itsStack, store.KindRepository: itsStack,
 	store.KindProblem: itsStack, store.KindSilence: itsStack, store.KindDevice: itsStack,

@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/allow"
 	"github.com/meshd/meshd/meshd/access/owner"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/stopped"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -160,7 +160,7 @@ func (w write) record(tx *store.Tx) error {
 		}
 	}
 	for stack := range wants {
-		if err := owner.Claim(tx, stack, had[stack], wants[stack]); err != nil {
+		if err := owner.RecordVolumes(tx, stack, had[stack], wants[stack]); err != nil {
 			return err
 		}
 		if grants := tx.Stack(stack); grants != nil {

@@ -1,4 +1,6 @@
-// Package apitest provides a server for tests, with a fake engine and a fake swarm.
+// Package apitest runs an API server for tests, with a fake Docker Engine and a fake swarm.
+//
+// [New] starts a server, and [Rig.Do] sends it a request. [NewCLI] runs Docker's own command-line client against a server.
 package apitest
 
 import (
@@ -9,6 +11,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,10 +19,13 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/meshd"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/engine/enginetest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
+	"github.com/meshd/meshd/meshd/features/backups/target"
+	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/agent"
@@ -45,10 +51,13 @@ func New(t testing.TB, change ...func(*api.Config)) *Rig {
 	t.Helper()
 	r := &Rig{T: t, Engine: enginetest.New(t)}
 	r.Node, r.Control = membertest.New(t)
+	accept := func(context.Context, string, string, any, any) error { return nil } // other managers accept every target of backups
+	backups := target.New(target.Config{Store: r.Control.Store(), Proposer: r.Control, Confirm: r.Control.Barrier, Call: accept})
+	r.Control.FeatureParts = []any{backups}
 	c := api.Config{
 		Node: r.Node, Engine: "unix://" + r.Engine.Socket, Version: "0.1.0", Logger: slog.New(slog.DiscardHandler),
-		HostRoutes: func() ([]overlay.HostRoute, error) { return r.Hosts, nil },
-		Observer:   fakeObserver{}, GossipPort: 7946, WireGuardPort: 51820,
+		Features: meshd.Machine{}.Features(),
+		Host:     fakeHost{r}, Observer: fakeObserver{}, Ports: ports.Ports{Gossip: 7946, WireGuard: 51820},
 		StartHolder: func(context.Context, agent.AttachmentPlan, []string) (string, func(), error) {
 			return "holder", func() {}, nil
 		},
@@ -175,6 +184,23 @@ func SortedWords(s string) []string {
 	slices.Sort(words)
 	return words
 }
+
+// fakeHost has the routes of its rig, and no firewall.
+type fakeHost struct{ rig *Rig }
+
+// Routes implements api.Host.
+func (h fakeHost) Routes() ([]overlay.HostRoute, error) { return h.rig.Hosts, nil }
+
+// MeshSubnet implements api.Host.
+func (fakeHost) MeshSubnet([]netip.Prefix) (netip.Prefix, error) {
+	return netip.ParsePrefix("10.254.0.0/16")
+}
+
+// AllowNodes implements api.Host.
+func (fakeHost) AllowNodes([]netip.Addr) error { return nil }
+
+// HasDockerSocket implements api.Host.
+func (fakeHost) HasDockerSocket() bool { return false }
 
 // fakeObserver returns results that contain its arguments.
 type fakeObserver struct{}

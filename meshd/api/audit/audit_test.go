@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/meshd"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/audit"
@@ -42,7 +43,7 @@ func (b *lockedBuffer) take() string {
 func TestAuditLog(t *testing.T) {
 	r := apitest.New(t)
 	var log lockedBuffer
-	server := api.New(api.Config{Node: r.Node, Engine: r.Engine.Socket, Audit: &log})
+	server := api.New(api.Config{Node: r.Node, Features: meshd.Machine{}.Features(), Engine: r.Engine.Socket, Audit: &log})
 	socket := filepath.Join(t.TempDir(), "audited.sock")
 	enginetest.Serve(t, socket, server.Serve)
 	client := apitest.ClientOf(socket)

@@ -1,7 +1,8 @@
-// Package builds lets deployers build the images of their stacks with a manager's engine. The requests of admins pass unchanged.
+// Package builds lets users with the role deployer build the images of their stacks on a manager's Docker Engine. It checks their requests,
+// and forwards those of admins unchanged.
 //
-// BuildKit's own API at /grpc cannot be checked without decoding it, so it is for admins. POST /build has all options in its query. In a
-// /session, the engine only calls the client.
+// POST /build has all its options in the query, where they can be checked. On a connection from POST /session, the engine only calls the
+// client. Only admins may use BuildKit's own API at /grpc, because meshd would have to decode it to check it.
 package builds
 
 import (

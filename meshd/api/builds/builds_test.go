@@ -9,10 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshd/meshd/meshd"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/engine/enginetest"
+	"github.com/meshd/meshd/meshd/features/images"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -36,7 +38,10 @@ func newRig(t *testing.T) *apitest.Rig {
 		s.Serve(l)
 		return nil
 	})
-	return apitest.New(t, func(c *api.Config) { c.Engine, c.Images = socket, transfer.New(transfer.Config{}) })
+	return apitest.New(t, func(c *api.Config) {
+		c.Engine = socket
+		c.Features = meshd.Machine{Images: images.Machine{Store: transfer.New(transfer.Config{})}}.Features()
+	})
 }
 
 func TestRefusals(t *testing.T) {

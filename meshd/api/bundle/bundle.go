@@ -1,4 +1,5 @@
-// Package bundle collects the evidence for a bug report. Each node removes what is private before its part leaves it.
+// Package bundle collects diagnostic data, such as logs and API responses, for a bug report. Each node redacts private data before it sends
+// its part of the bundle.
 package bundle
 
 import (
@@ -13,7 +14,7 @@ import (
 	"runtime/pprof"
 	"time"
 
-	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/view"
@@ -38,47 +39,45 @@ type Handlers struct {
 // Routes returns the routes of the handlers.
 func (h Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, report.BundlePath, h.serve, access.Administer),
-		wire.NewRoute(http.MethodGet, report.NetPath+"bundle", h.serveNode, access.Administer),
+		member.Handle(h.Node, report.GetBundle, h.get),
+		member.Handle(h.Node, report.GetNodeBundle, h.getOwn),
 	}
 }
 
 // self stands for the ID of a node that is in no swarm.
 const self = "self"
 
-func (h Handlers) serve(w http.ResponseWriter, r *http.Request) error {
+func (h Handlers) get(r member.Request, none endpoint.None) (out report.Bundle, _ error) {
 	c, manager := h.Node.Manager()
-	var out report.Bundle
-	switch id := r.URL.Query().Get("node"); {
+	id := r.URL.Query().Get("node")
+	switch {
 	case id == "":
-		out = h.cluster(r.Context())
+		return h.cluster(r.Context()), nil
 	case id == self, id == h.Node.Status().NodeID: // a manager that has started without a quorum has no tunnel to itself
-		return h.serveNode(w, r)
+		return h.getOwn(r, none)
 	case !manager:
-		return member.WorkerError(h.Node)
-	default:
-		ctx, cancel := context.WithTimeout(r.Context(), nodeTimeout)
-		defer cancel()
-		if err := tunnel.Get(ctx, c.Nodes(), id, report.NetPath+"bundle", &out); err != nil {
-			return fault.New(http.StatusServiceUnavailable, "%v", err)
-		}
+		return out, member.WorkerError(h.Node)
 	}
-	wire.Reply(w, http.StatusOK, out)
-	return nil
+	ctx, cancel := context.WithTimeout(r.Context(), nodeTimeout)
+	defer cancel()
+	if err := tunnel.Get(ctx, c.Nodes(), id, report.GetNodeBundle.Path, &out); err != nil {
+		return out, fault.New(http.StatusServiceUnavailable, "%v", err)
+	}
+	return out, nil
 }
 
 func (h Handlers) cluster(ctx context.Context) report.Bundle {
 	p := h.newPart()
 	hostname, _ := os.Hostname() // the ID is enough
 	p.Nodes = map[string]string{cmp.Or(h.Node.Status().NodeID, self): hostname}
-	p.get(ctx, "doctor.json", "/mesh/doctor", doctorTimeout)
+	p.get(ctx, "doctor.json", report.Diagnose.Path, doctorTimeout)
 	c, manager := h.Node.Manager()
 	if !manager {
 		p.Missing = append(p.Missing, "its state and the other nodes: only a running manager has them")
 		return p.Bundle
 	}
-	p.get(ctx, "problems.json", report.ProblemsPath, nodeTimeout)
-	p.get(ctx, "denied.json", report.NetPath+"denials", nodeTimeout)
+	p.get(ctx, "problems.json", report.ListProblems.Path, nodeTimeout)
+	p.get(ctx, "denied.json", report.NetPath+"denials", nodeTimeout) // the core cannot import the policy feature's endpoint
 	events, _, _ := c.Journal().After(0)
 	p.encode("events.json", events)
 	leader, _ := c.Leader()
@@ -114,7 +113,7 @@ func (h Handlers) cluster(ctx context.Context) report.Bundle {
 	return p.Bundle
 }
 
-func (h Handlers) serveNode(w http.ResponseWriter, r *http.Request) error {
+func (h Handlers) getOwn(r member.Request, _ endpoint.None) (report.Bundle, error) {
 	p := h.newPart()
 	for name, profile := range map[string]struct {
 		kind  string
@@ -130,9 +129,8 @@ func (h Handlers) serveNode(w http.ResponseWriter, r *http.Request) error {
 		p.Files["meshd.log"] = []byte(p.scrub.log(string(log)))
 	}
 	p.get(r.Context(), "info.json", "/info", fileTimeout)
-	p.get(r.Context(), "data-plane.json", report.NetPath+"check", 3*fileTimeout)
-	wire.Reply(w, http.StatusOK, p.Bundle)
-	return nil
+	p.get(r.Context(), "data-plane.json", report.CheckNode.Path, 3*fileTimeout)
+	return p.Bundle, nil
 }
 
 // part is a Bundle that is being collected.

@@ -11,10 +11,16 @@ import (
 	"github.com/meshd/meshd/meshd/report"
 )
 
+// Reconnector brings this node back into its cluster.
+type Reconnector interface {
+	Reconnect(context.Context, report.ReconnectRequest) error
+}
+
 // Handlers handles the requests about the swarm.
 type Handlers struct {
-	Node      member.Node
-	Reconnect func(context.Context, report.ReconnectRequest) error
+	Node member.Node
+	// Reconnector may be nil.
+	Reconnector Reconnector
 }
 
 // Routes returns the routes of all handlers.
@@ -27,8 +33,8 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodPost, "/swarm/update", member.OnManager(h.Node, h.swarmUpdate), access.Administer),
 		wire.NewRoute(http.MethodGet, "/swarm/unlockkey", member.OnManager(h.Node, h.swarmUnlockKey), access.Administer),
 		wire.NewRoute(http.MethodPost, "/swarm/unlock", h.swarmUnlock, access.Administer),
-		wire.NewRoute(http.MethodPost, report.ReconnectPath, h.swarmReconnect, access.Administer),
-		wire.NewRoute(http.MethodPost, "/mesh/keys/rotate", member.OnManager(h.Node, rotateKeys), access.Administer),
-		wire.NewRoute(http.MethodGet, "/mesh/level", member.OnManager(h.Node, showLevel), access.View),
+		member.Handle(h.Node, report.Reconnect, h.reconnect),
+		member.Handle(h.Node, report.RotateKeys, rotateKeys),
+		member.Handle(h.Node, report.GetLevel, getLevel),
 	}
 }

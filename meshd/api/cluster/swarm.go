@@ -10,6 +10,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
@@ -94,18 +95,11 @@ func (h *Handlers) swarmJoin(w http.ResponseWriter, r *http.Request) error {
 	return wire.ReplyOK(w)
 }
 
-func (h *Handlers) swarmReconnect(w http.ResponseWriter, r *http.Request) error {
-	var req report.ReconnectRequest
-	if err := wire.DecodeBody(w, r, &req); err != nil {
-		return err
+func (h *Handlers) reconnect(r member.Request, req report.ReconnectRequest) (none endpoint.None, _ error) {
+	if h.Reconnector == nil {
+		return none, fault.New(http.StatusNotImplemented, "this daemon cannot reconnect")
 	}
-	if h.Reconnect == nil {
-		return fault.New(http.StatusNotImplemented, "this daemon cannot reconnect")
-	}
-	if err := h.Reconnect(r.Context(), req); err != nil {
-		return err
-	}
-	return wire.ReplyOK(w)
+	return none, h.Reconnector.Reconnect(r.Context(), req)
 }
 
 func (h *Handlers) swarmLeave(w http.ResponseWriter, r *http.Request) error {

@@ -1,5 +1,5 @@
-// Package containers handles requests for containers. It forwards them to the engine, and rewrites requests and responses so that
-// containers can be on networks of the swarm.
+// Package containers handles API requests for containers. It forwards them to the node's Docker Engine, and rewrites requests and responses
+// so that containers can attach to swarm networks.
 package containers
 
 import (

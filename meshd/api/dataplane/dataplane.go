@@ -6,12 +6,22 @@ import (
 	"net/http"
 
 	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/throttle"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/report"
+)
+
+// The endpoints that meshctl does not call. Their types need Linux.
+var (
+	// GetActivity returns the load of a node, and the connections that it balances.
+	GetActivity = endpoint.Get[observe.Activity](report.NetPath+"activity", access.ViewAll, endpoint.PerNode)
+	// getLags returns the nodes that have a session with this manager, and the networks that they have not updated yet. The result
+	// includes all changes that were acknowledged before the request.
+	getLags = endpoint.Get[observe.Lags](report.NetPath+"lags", access.ViewAll, endpoint.Manager)
 )
 
 // Observer inspects the data plane of this node, which may be a worker.
@@ -35,20 +45,20 @@ type Observer interface {
 type Handlers struct {
 	Node     member.Node
 	Observer Observer
-	checks   throttle.Shared[observe.Reports]
+	checks   throttle.Shared[report.Checks]
 }
 
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
 		wire.NewRoute(http.MethodGet, "/metrics", h.metrics, access.ViewAll),
-		wire.NewRoute(http.MethodGet, "/mesh/net/check", h.netCheck, access.ViewAll),
-		wire.NewRoute(http.MethodGet, "/mesh/net/checks", h.netChecks, access.ViewAll),
-		wire.NewRoute(http.MethodGet, "/mesh/net/flows", h.netFlows, access.ViewAll),
-		wire.NewRoute(http.MethodGet, report.PeersPath, h.netPeers, access.ViewAll),
-		wire.NewRoute(http.MethodGet, "/mesh/net/trace", h.netTrace, access.ViewAll),
-		wire.NewRoute(http.MethodGet, "/mesh/net/activity", h.netActivity, access.ViewAll),
-		wire.NewRoute(http.MethodGet, "/mesh/net/lags", member.OnManager(h.Node, h.netLags), access.ViewAll),
+		member.Handle(h.Node, report.CheckNode, h.checkSelf),
+		member.Handle(h.Node, report.CheckNodes, h.checkAll),
+		member.HandleList(h.Node, report.ListFlows, h.flows),
+		member.HandleList(h.Node, report.ListPeers, h.peers),
+		member.Handle(h.Node, report.TracePacket, h.trace),
+		member.Handle(h.Node, GetActivity, h.activity),
+		member.Handle(h.Node, getLags, lags),
 	}
 }
 
@@ -63,77 +73,46 @@ func (h *Handlers) metrics(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (h *Handlers) checkSelf(ctx context.Context) (observe.Report, error) {
+func (h *Handlers) checkSelf(r member.Request, _ endpoint.None) (report.Check, error) {
 	if h.Observer == nil {
-		return observe.Report{}, ErrNoObserver
+		return report.Check{}, ErrNoObserver
 	}
-	return h.Observer.Check(ctx)
+	return h.Observer.Check(r.Context())
 }
 
-func (h *Handlers) netCheck(w http.ResponseWriter, r *http.Request) error {
-	report, err := h.checkSelf(r.Context())
-	if err != nil {
-		return err
-	}
-	wire.Reply(w, http.StatusOK, report)
-	return nil
+func lags(r member.Request, _ endpoint.None) (observe.Lags, error) {
+	watched, lagging, err := r.Control.Lags(r.Context())
+	return observe.Lags{Watched: watched, Lags: lagging}, err
 }
 
-// netLags returns the nodes that have a session with this manager, and the networks that they have not updated yet. The
-// result includes all changes that were acknowledged before the request.
-func (h *Handlers) netLags(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	nodes, lags, err := c.Lags(r.Context())
-	if err != nil {
-		return err
-	}
-	wire.Reply(w, http.StatusOK, observe.Lags{Watched: nodes, Lags: lags})
-	return nil
-}
-
-func (h *Handlers) netFlows(w http.ResponseWriter, r *http.Request) error {
+func (h *Handlers) flows(r member.Request) ([]report.Flow, error) {
 	if h.Observer == nil {
-		return ErrNoObserver
+		return nil, ErrNoObserver
 	}
-	flows, err := h.Observer.Flows(r.Context(), r.URL.Query().Get("service"), wire.IsSet(r, "all"))
-	if err != nil {
-		return err
-	}
-	wire.ReplyList(w, flows)
-	return nil
+	return h.Observer.Flows(r.Context(), r.URL.Query().Get("service"), wire.IsSet(r.Request, "all"))
 }
 
-func (h *Handlers) netPeers(w http.ResponseWriter, _ *http.Request) error {
+func (h *Handlers) peers(member.Request) ([]report.Peer, error) {
 	if h.Observer == nil {
-		return ErrNoObserver
+		return nil, ErrNoObserver
 	}
-	wire.ReplyList(w, h.Observer.Links())
-	return nil
+	return h.Observer.Links(), nil
 }
 
-func (h *Handlers) netActivity(w http.ResponseWriter, r *http.Request) error {
+func (h *Handlers) activity(r member.Request, _ endpoint.None) (observe.Activity, error) {
 	if h.Observer == nil {
-		return ErrNoObserver
+		return observe.Activity{}, ErrNoObserver
 	}
-	activity, err := h.Observer.Activity(r.Context())
-	if err != nil {
-		return err
-	}
-	wire.Reply(w, http.StatusOK, activity)
-	return nil
+	return h.Observer.Activity(r.Context())
 }
 
-func (h *Handlers) netTrace(w http.ResponseWriter, r *http.Request) error {
+func (h *Handlers) trace(r member.Request, _ endpoint.None) (report.Trace, error) {
 	if h.Observer == nil {
-		return ErrNoObserver
+		return report.Trace{}, ErrNoObserver
 	}
 	from, to := r.URL.Query().Get("from"), r.URL.Query().Get("to")
 	if from == "" || to == "" {
-		return fault.Invalid("the query parameters from and to are required")
+		return report.Trace{}, fault.Invalid("the query parameters from and to are required")
 	}
-	trace, err := h.Observer.Trace(r.Context(), from, to)
-	if err != nil {
-		return err
-	}
-	wire.Reply(w, http.StatusOK, trace)
-	return nil
+	return h.Observer.Trace(r.Context(), from, to)
 }

@@ -53,16 +53,16 @@ func (h *Handlers) silentPeers(ctx context.Context, nodes []*store.Node, reports
 			peers = append(peers, peer{n.ID, n.Hostname(), n.DataAddr, reports[i].Listed})
 		}
 	}
-	if h.WhySilent == nil {
+	if h.Prober == nil {
 		return nil
 	}
 	ask := func(ctx context.Context, p peer) (doctor.Finding, error) {
-		why, advice := h.WhySilent(ctx, p.id, p.addr)
-		return doctor.Silent(p.name, why, advice), nil
+		why, advice := h.Prober.WhySilent(ctx, p.id, p.addr)
+		return doctor.Unresponsive(p.name, why, advice), nil
 	}
 	rpc.AskAll(ctx, peers, rpc.Fanout{Total: timeout}, ask, func(i int, f doctor.Finding, _ error) {
 		if peers[i].listed {
-			f.Level = doctor.Unseen // the list counts it
+			f.Level = doctor.Skipped // the list counts it
 		}
 		if f.Advice != "" {
 			out = append(out, f)
@@ -76,10 +76,10 @@ func (h *Handlers) silentPeers(ctx context.Context, nodes []*store.Node, reports
 func (h *Handlers) membershipFindings(ctx context.Context, own doctor.Report) []doctor.Finding {
 	switch st := h.Node.Status(); st.State {
 	case swarm.LocalNodeStateActive:
-		if h.CheckLinks == nil {
-			return doctor.JudgeWorker(own)
+		if h.Examiner == nil {
+			return doctor.WorkerConnections(own)
 		}
-		return append(h.CheckLinks(ctx), doctor.JudgeWorker(own)...)
+		return append(h.Examiner.CheckLinks(ctx), doctor.WorkerConnections(own)...)
 	case swarm.LocalNodeStateLocked:
 		return []doctor.Finding{doctor.Inactive("this manager is locked", "docker swarm unlock")}
 	case swarm.LocalNodeStatePending:

@@ -10,9 +10,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -30,17 +30,11 @@ const (
 
 var trialLimits = rpc.Fanout{Parallel: 16, Each: 30 * time.Second}
 
-// trySelf tests the network from inside a container on this node.
-func (h *Handlers) trySelf(w http.ResponseWriter, r *http.Request) error {
-	if h.TryContainer == nil {
-		return fault.New(http.StatusNotImplemented, "this daemon does not support tests with a container")
+func (h *Handlers) trySelf(r member.Request, _ endpoint.None) ([]doctor.Finding, error) {
+	if h.Examiner == nil {
+		return nil, fault.New(http.StatusNotImplemented, "this daemon does not support tests with a container")
 	}
-	found, err := h.TryContainer(r.Context())
-	if err != nil {
-		return err
-	}
-	wire.Reply(w, http.StatusOK, found)
-	return nil
+	return h.Examiner.TryContainer(r.Context())
 }
 
 // examineWithContainer examines this node and, if it is in a swarm, tests the network from inside a container.
@@ -48,8 +42,8 @@ func (h *Handlers) examineWithContainer(ctx context.Context) doctor.Report {
 	container := make(chan []doctor.Finding, 1)
 	go func() {
 		var found []doctor.Finding
-		if h.TryContainer != nil && h.Node.Status().State == swarm.LocalNodeStateActive {
-			found, _ = h.TryContainer(ctx) // fails if the node has just left the swarm or the request has ended
+		if h.Node.Status().State == swarm.LocalNodeStateActive {
+			found, _ = h.Examiner.TryContainer(ctx) // fails if the node has just left the swarm or the request has ended
 		}
 		container <- found
 	}()
@@ -77,12 +71,12 @@ func tryNodes(ctx context.Context, c member.Control, nodes []*store.Node, self s
 	}
 	out := trials{map[int][]doctor.Finding{}, len(nodes)}
 	try := func(ctx context.Context, at int) ([]doctor.Finding, error) {
-		return tunnel.Ask[[]doctor.Finding](c.Nodes(), report.NetPath+"try")(ctx, nodes[at])
+		return member.AskNode(c, report.TryContainer)(ctx, nodes[at])
 	}
 	rpc.AskAll(ctx, order, trialLimits, try, func(i int, found []doctor.Finding, err error) {
 		if err != nil && !errors.Is(err, tunnel.ErrDown) { // the node's report already says that it is down
 			found = []doctor.Finding{{
-				Check: "containers", Level: doctor.Unseen, Says: fmt.Sprintf("skipped the DNS, egress and published-port checks: %v", err),
+				Check: "containers", Level: doctor.Skipped, Says: fmt.Sprintf("skipped the DNS, egress and published-port checks: %v", err),
 				Advice: "see journalctl -u meshd there",
 			}}
 		}

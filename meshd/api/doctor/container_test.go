@@ -11,6 +11,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api/endpoint"
+	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -48,7 +50,7 @@ func TestTryNodes(t *testing.T) {
 		want := doctor.OK
 		switch i {
 		case 3:
-			want = doctor.Unseen
+			want = doctor.Skipped
 		case 4:
 			want = ""
 		}
@@ -61,23 +63,27 @@ func TestTryNodes(t *testing.T) {
 	}
 }
 
-// emptyExaminer returns reports without findings.
-type emptyExaminer struct{}
+// fakeExaminer has one finding from its container, and no others.
+type fakeExaminer struct{}
 
-func (emptyExaminer) Examine(context.Context) doctor.Report { return doctor.Report{} }
+func (fakeExaminer) Examine(context.Context) doctor.Report { return doctor.Report{} }
+
+func (fakeExaminer) CheckLinks(context.Context) []doctor.Finding { return nil }
+
+func (fakeExaminer) TryContainer(context.Context) ([]doctor.Finding, error) {
+	return []doctor.Finding{{Check: "egress"}}, nil
+}
 
 func TestExamineWithContainer(t *testing.T) {
-	try := func(context.Context) ([]doctor.Finding, error) { return []doctor.Finding{{Check: "egress"}}, nil }
 	for state, want := range map[swarm.LocalNodeState]int{swarm.LocalNodeStateActive: 1, swarm.LocalNodeStateInactive: 0} {
 		node := new(membertest.Node)
 		node.SetState(state, nil)
-		s := &Handlers{Node: node, Examiner: emptyExaminer{}, TryContainer: try}
+		s := &Handlers{Node: node, Examiner: fakeExaminer{}}
 		if r := s.examineWithContainer(t.Context()); len(r.Findings) != want {
 			t.Errorf("%s: %+v", state, r)
 		}
 	}
-	w := httptest.NewRecorder()
-	if err := (&Handlers{Node: &membertest.Node{}}).trySelf(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/mesh/net/try", nil)); err == nil {
-		t.Error("no error without TryContainer")
+	if _, err := new(Handlers).trySelf(member.Request{}, endpoint.None{}); err == nil {
+		t.Error("no error without an Examiner")
 	}
 }

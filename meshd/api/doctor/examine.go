@@ -1,4 +1,7 @@
-// Package doctor handles the requests of "meshctl doctor". It has each node examine itself, and adds the list of problems.
+// Package doctor handles the API requests of "meshctl doctor", and those that list and silence problems.
+//
+// A manager asks all nodes to run their diagnostic checks at the same time, compares their reports, and adds the list of problems. A worker
+// checks only itself. The checks are in meshd/doctor and meshd/selftest.
 package doctor
 
 import (
@@ -12,12 +15,13 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/api/httpproxy"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/throttle"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/check"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/report"
@@ -26,20 +30,36 @@ import (
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
+// examineNode examines one node. Its type needs Linux, and meshctl does not call it.
+var examineNode = endpoint.Get[doctor.Report](report.NetPath+"doctor", access.Administer, endpoint.PerNode)
+
+var errNoExaminer = fault.New(http.StatusNotImplemented, "this daemon does not support examinations")
+
 // Examiner examines this machine and its connections to other nodes.
 type Examiner interface {
+	// Examine runs the checks of this machine.
 	Examine(ctx context.Context) doctor.Report
+	// TryContainer tests the network from inside a container on this node.
+	TryContainer(ctx context.Context) ([]doctor.Finding, error)
+	// CheckLinks probes the paths to some other nodes.
+	CheckLinks(ctx context.Context) []doctor.Finding
 }
 
-// Handlers handles the requests for examinations. api.Config describes the fields.
+// Prober calls other nodes.
+type Prober interface {
+	// WhySilent calls a node, and returns why that fails, or "" if it does not.
+	WhySilent(ctx context.Context, nodeID string, dataAddr netip.Addr) (why, advice string)
+}
+
+// Handlers handles the requests for examinations and problems.
 type Handlers struct {
-	Node         member.Node
-	Examiner     Examiner
-	TryContainer func(context.Context) ([]doctor.Finding, error)
-	CheckLinks   func(context.Context) []doctor.Finding
-	WhySilent    func(ctx context.Context, nodeID string, dataAddr netip.Addr) (why, advice string)
-	Proxy        httpproxy.Handlers
-	Ports        spec.NodePorts
+	Node member.Node
+	// Examiner and Prober may be nil.
+	Examiner Examiner
+	Prober   Prober
+	Ports    spec.NodePorts
+	// Checks are the same as those that fill the list of problems.
+	Checks []check.Check
 	// Concurrent requests share the results of these. fullExaminations start a container on every node.
 	examinations, fullExaminations throttle.Shared[doctor.Reports]
 }
@@ -47,9 +67,12 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/mesh/doctor", h.examineAll, access.Administer),
-		wire.NewRoute(http.MethodGet, report.NetPath+"doctor", h.examineSelf, access.Administer),
-		wire.NewRoute(http.MethodGet, report.NetPath+"try", h.trySelf, access.Administer),
+		member.HandleRaw(h.Node, report.Diagnose.Spec, h.examineAll),
+		member.Handle(h.Node, examineNode, h.examineSelf),
+		member.Handle(h.Node, report.TryContainer, h.trySelf),
+		member.HandleList(h.Node, report.ListProblems, listProblems),
+		member.Handle(h.Node, report.SilenceProblem, h.silence),
+		member.Handle(h.Node, report.UnsilenceProblem, unsilence),
 	}
 }
 
@@ -61,20 +84,18 @@ const (
 	maxExaminations = 3
 )
 
-// examineSelf examines this node only.
-func (h *Handlers) examineSelf(w http.ResponseWriter, r *http.Request) error {
+func (h *Handlers) examineSelf(r member.Request, _ endpoint.None) (doctor.Report, error) {
 	if h.Examiner == nil {
-		return fault.New(http.StatusNotImplemented, "this daemon does not support examinations")
+		return doctor.Report{}, errNoExaminer
 	}
-	wire.Reply(w, http.StatusOK, h.Examiner.Examine(r.Context()))
-	return nil
+	return h.Examiner.Examine(r.Context()), nil
 }
 
 // examineAll examines all nodes if this node is a manager, and otherwise only this node. Concurrent requests share the result.
-func (h *Handlers) examineAll(w http.ResponseWriter, r *http.Request) error {
+func (h *Handlers) examineAll(w http.ResponseWriter, r *http.Request, _ member.Control) error {
 	c, manager := h.Node.Manager()
 	if !manager && h.Examiner == nil {
-		return h.examineSelf(w, r)
+		return errNoExaminer
 	}
 	all := wire.IsSet(r, paramTryAll)
 	shared := &h.examinations
@@ -84,7 +105,7 @@ func (h *Handlers) examineAll(w http.ResponseWriter, r *http.Request) error {
 	reports, err := shared.Do(r.Context(), func(ctx context.Context) (doctor.Reports, error) {
 		if !manager {
 			report := h.examineWithContainer(ctx)
-			cluster := slices.Concat(h.silentPeers(ctx, nil, nil), h.membershipFindings(ctx, report), h.httpsFindings(ctx))
+			cluster := slices.Concat(h.silentPeers(ctx, nil, nil), h.membershipFindings(ctx, report), h.examine(ctx, nil, nil))
 			return doctor.Reports{Reports: []doctor.Report{report}, Cluster: cluster}, nil
 		}
 		return h.examineCluster(ctx, c, all), nil
@@ -114,7 +135,7 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	go func() { containerTrials <- tryNodes(ctx, c, nodes, h.Node.Status().NodeID, tryAll) }()
 	reports, skews := examineNodes(ctx, c, nodes)
 	evaluate := func() []doctor.Finding {
-		return doctor.Judge(reports, cmp.Or(dataPathPort, ports.Default().DataPath), gossipPort)
+		return doctor.CompareConnections(reports, cmp.Or(dataPathPort, ports.Default().DataPath), gossipPort)
 	}
 	connections := evaluate()
 	for range maxExaminations - 1 {
@@ -160,7 +181,8 @@ func examineNodes(ctx context.Context, c member.Control, nodes []*store.Node) ([
 	reports, skews := make([]doctor.Report, len(nodes)), make([]doctor.Finding, len(nodes))
 	examine := func(ctx context.Context, n *store.Node) (r doctor.Report, err error) {
 		// Without a leader the stored state is stale, so nodes that are down are asked too.
-		if err = tunnel.Get(ctx, c.Nodes(), n.ID, report.NetPath+"doctor", &r); err != nil && n.Status.State == swarm.NodeStateDown {
+		err = tunnel.Get(ctx, c.Nodes(), n.ID, examineNode.Path, &r)
+		if err != nil && n.Status.State == swarm.NodeStateDown {
 			err = tunnel.ErrDown
 		}
 		return r, err

@@ -2,12 +2,10 @@ package doctor
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/problems"
@@ -15,30 +13,13 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// list is the list of problems. What it has takes the place of a test with the same result, so that nothing appears twice.
-type list report.Problems
-
-// has reports whether a check has an entry, about an object unless subjectID is empty.
-func (l list) has(check, subjectID string) bool {
-	return slices.ContainsFunc(l, func(p report.OpenProblem) bool {
-		return p.Check == check && (subjectID == "" || p.Subject.ID == subjectID)
-	})
-}
-
-func (l list) affects(subjectID string) bool {
-	return slices.ContainsFunc(l, func(p report.OpenProblem) bool {
-		return p.Subject.ID == subjectID || slices.ContainsFunc(p.Effects, func(e report.Effect) bool { return e.Subject.ID == subjectID })
-	})
-}
-
 // clusterFindings returns the list of problems, and the results of the tests that concern no single node. It removes from the reports
 // of the nodes what the list says too.
 func (h *Handlers) clusterFindings(ctx context.Context, c member.Control, nodes []*store.Node, reports []doctor.Report) (out []doctor.Finding) {
 	leader, _ := c.Leader()
 	hasLeader := leader != "" && member.Barrier(ctx, c) == nil
-	var l list
-	var level store.Level
-	c.Store().View(func(v *store.View) { l, level = list(problems.Show(v, hasLeader, c.Trouble(), "")), v.Level() })
+	var l report.Problems
+	c.Store().View(func(v *store.View) { l = problems.Show(v, hasLeader, c.Trouble(), "") })
 	l = slices.DeleteFunc(l, func(p report.OpenProblem) bool { // the node has just repeated that check, and has the advice
 		return p.Reason == string(store.MachineFault) && p.SilencedUntil.IsZero()
 	})
@@ -46,24 +27,18 @@ func (h *Handlers) clusterFindings(ctx context.Context, c member.Control, nodes 
 		out = append(out, findingOf(p))
 	}
 	for i, r := range reports {
-		reports[i].Listed = r.Error != "" && l.has("node", r.Node)
+		reports[i].Listed = r.Error != "" && l.Has("node", r.Node)
 		reports[i].Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool {
-			return f.Level == doctor.Problem && (l.has(f.Check, r.Node) || f.Check == "root CA" && l.has(f.Check, ""))
+			return f.Level == doctor.Problem && (l.Has(f.Check, r.Node) || f.Check == "root CA" && l.Has(f.Check, ""))
 		})
 	}
 	switch f, silent := quorum(ctx, c, nodes, hasLeader); {
 	case !hasLeader:
 		out[0].Says, out[0].Advice = out[0].Says+": "+f.Says, f.Advice
-	case len(silent) == 0 || slices.ContainsFunc(silent, func(id string) bool { return !l.has("node", id) }):
+	case len(silent) == 0 || slices.ContainsFunc(silent, func(id string) bool { return !l.Has("node", id) }):
 		out = append(out, f)
 	}
-	if !l.has("level", "") {
-		out = append(out, doctor.Finding{Check: "level", Level: doctor.OK, Says: fmt.Sprintf("the swarm is at level %d", level)})
-	}
-	if !l.has("https", "") {
-		out = append(out, h.httpsFindings(ctx)...)
-	}
-	return slices.Concat(out, policyFindings(ctx, c), addresses.Findings(ctx, c, l.affects), visitorFindings(ctx, c))
+	return append(out, h.examine(ctx, c, l)...)
 }
 
 func findingOf(p report.OpenProblem) doctor.Finding {
@@ -79,4 +54,14 @@ func findingOf(p report.OpenProblem) doctor.Finding {
 		f.Level = doctor.OK
 	}
 	return f
+}
+
+// examine runs the checks that only the doctor runs. c is nil on workers.
+func (h *Handlers) examine(ctx context.Context, c member.Control, listed report.Problems) (out []doctor.Finding) {
+	for _, k := range h.Checks {
+		if k.Examine != nil {
+			out = append(out, k.Examine(ctx, c, listed)...)
+		}
+	}
+	return out
 }

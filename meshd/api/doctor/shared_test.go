@@ -10,10 +10,14 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // countingExaminer sends a value to started for each examination, which then lasts until release is closed.
-type countingExaminer struct{ started, release chan struct{} }
+type countingExaminer struct {
+	fakeExaminer
+	started, release chan struct{}
+}
 
 func (e countingExaminer) Examine(context.Context) doctor.Report {
 	e.started <- struct{}{}
@@ -24,13 +28,13 @@ func (e countingExaminer) Examine(context.Context) doctor.Report {
 func TestExaminationsAreShared(t *testing.T) { synctest.Test(t, examinationsAreShared) }
 
 func examinationsAreShared(t *testing.T) {
-	e := countingExaminer{make(chan struct{}, 10), make(chan struct{})}
+	e := countingExaminer{started: make(chan struct{}, 10), release: make(chan struct{})}
 	s := &Handlers{Node: new(membertest.Node), Examiner: e}
 	const clients = 5
 	responses := make(chan string, clients)
 	request := func() {
 		w := httptest.NewRecorder()
-		if err := s.examineAll(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/mesh/doctor", nil)); err != nil {
+		if err := s.examineAll(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, report.Diagnose.Path, nil), nil); err != nil {
 			t.Error(err)
 		}
 		responses <- w.Body.String()

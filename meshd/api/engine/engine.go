@@ -1,5 +1,7 @@
-// Package engine connects to the node's own Docker Engine. It has a client for the API's handlers, and a proxy for the requests of
-// clients. The proxy changes a request only for a guard, or for an engine that is older than the client.
+// Package engine is the API's client and reverse proxy for the node's own Docker Engine.
+//
+// Handlers call the engine with [Engine.Get], [Engine.Open] and [Engine.Do]. [Engine.Forward] proxies a client's request. The proxy changes
+// a request only to protect objects that the cluster needs, as in a prune, or to translate it for an engine that is older than the client.
 package engine
 
 import (

@@ -13,7 +13,6 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/hijack"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/web/duplex"
 )
 
 // Forward hands a request to the engine, and returns its response to the client as it is.
@@ -41,7 +40,7 @@ func (e *Engine) Forward(w http.ResponseWriter, r *http.Request) error {
 	if IsGRPC(r) { // for no other request does the protocol matter to the engine
 		proxy.Transport = e.http2
 	}
-	r = duplex.Allow(&proxy, r)
+	r = hijack.AllowDuplex(&proxy, r)
 	proxy.ServeHTTP(w, hijack.Allow(&proxy, w, r))
 	return nil
 }

@@ -1,5 +1,7 @@
-// Package hide keeps the values of variables, and the passwords in labels, options and errors, from viewers. Operators get them, because
-// Docker's clients scale and restart a service by sending its whole spec back.
+// Package hide redacts the API responses for users with the role viewer. It removes the values of environment variables, and the passwords
+// in labels, options and error messages.
+//
+// Operators get these values, because Docker's clients scale and restart a service by sending its whole spec back.
 package hide
 
 import (

@@ -1,9 +1,13 @@
-// Package hijack passes on the requests after which the engine takes over the connection: attach, exec, and the sessions of builds.
+// Package hijack proxies the requests after which the Docker Engine takes over the HTTP connection, such as attach, exec and build
+// sessions.
 //
-// For attach and exec, the engine does so with or without the headers of an upgrade. A proxy can tell only by the status 101 that the
-// connection no longer speaks HTTP. So it always asks for the upgrade, and gives the client the status that it expects.
+// For attach and exec, the engine takes the connection over even if the request has no upgrade headers. But a proxy can tell only from the
+// status 101 that the connection no longer carries HTTP. The proxy therefore always asks the engine for an upgrade, and gives the client
+// the status that the client expects; see [Allow].
 //
 // No other request may upgrade its connection, because the router could not check the requests that follow.
+//
+// [AllowDuplex] lets a reverse proxy send a response while it is still reading the request's body.
 package hijack
 
 import (

@@ -62,7 +62,7 @@ func Service(v *store.View, ref string) (*store.Service, error) {
 	return Find("service", ref, v.Services(), func(s *store.Service) string { return s.Spec.Name })
 }
 
-// Task finds a task by its ID, its name (see TaskName) or the beginning of its ID.
+// Task finds a task by its ID, its name (see tasklife.Name) or the beginning of its ID.
 func Task(v *store.View, ref string) (*store.Task, error) {
 	v = v.Visible()
 	if t := v.Task(ref); t != nil {

@@ -1,4 +1,7 @@
-// Package member gives handlers access to the node's membership of a swarm and, on managers, to the control plane.
+// Package member gives API handlers access to the node's swarm membership and, on managers, to the control plane.
+//
+// [Node] is the interface to the membership, and [Control] is the interface to the control plane. [OnManager] wraps a handler that needs an
+// up-to-date store, and returns an error on other nodes. [Handle] turns a typed endpoint and its handler into a route.
 package member
 
 import (
@@ -16,7 +19,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 // ErrRestoreInSwarm refuses to restore a backup on a node that is in a swarm, unless the request has Leave or Force.
@@ -63,8 +65,8 @@ type Control interface {
 	Store() *store.Store
 	// Journal returns recent changes of Store as events.
 	Journal() *journal.Journal
-	// Vault returns the access to the backups of volumes.
-	Vault() *target.Server
+	// Parts returns what features have added to this manager; see Part.
+	Parts() []any
 	// Barrier waits until Store has every write that was acknowledged before the call.
 	Barrier(ctx context.Context) error
 	// Leader returns the raft leader, or empty strings if there is none.
@@ -88,6 +90,10 @@ type Control interface {
 	Revocations(ctx context.Context) ([]dispatcher.Revocation, error)
 	// Nodes returns a transport to the other nodes. The host of a request's URL is the ID of the node.
 	Nodes() http.RoundTripper
+}
+
+// Waker is the part of a manager that wakes sleeping services.
+type Waker interface {
 	// Wake starts a service if it sleeps, and keeps it awake for at least sleep.Lease. It does not wait for the tasks, and checks no right.
 	Wake(ctx context.Context, serviceID, cause string) error
 	// WhyAwake returns why services with label.Idle have not fallen asleep, as far as the leader tells. It checks no right.
@@ -97,4 +103,14 @@ type Control interface {
 // InSwarm reports whether a node in this state belongs to a swarm.
 func InSwarm(st swarm.LocalNodeState) bool {
 	return st != swarm.LocalNodeStateInactive && st != ""
+}
+
+// Part returns the first of a manager's parts that is a T, and whether there is one.
+func Part[T any](parts []any) (part T, found bool) {
+	for _, p := range parts {
+		if part, found := p.(T); found {
+			return part, true
+		}
+	}
+	return part, false
 }

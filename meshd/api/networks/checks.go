@@ -32,7 +32,10 @@ func (h *Handlers) checkEngineName(ctx context.Context, c member.Control, name s
 
 // hostRoutes returns the routes of the machine that a new network must not hide.
 func (h *Handlers) hostRoutes(ctx context.Context, c member.Control) ([]overlay.HostRoute, error) {
-	routes, err := h.HostRoutes()
+	if h.Host == nil {
+		return nil, nil
+	}
+	routes, err := h.Host.Routes()
 	if err != nil {
 		return nil, fmt.Errorf("api: read the host's routes: %w", err)
 	}

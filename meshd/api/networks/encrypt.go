@@ -1,25 +1,18 @@
 package networks
 
 import (
-	"net/http"
-
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
-	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// encrypt adds the option "encrypted" to a network that may have tasks.
-func (h *Handlers) encrypt(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	var req report.EncryptRequest
-	if err := wire.DecodeBody(w, r, &req); err != nil {
-		return err
-	}
-	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
+func encrypt(r member.Request, req report.EncryptRequest) (endpoint.None, error) {
+	return endpoint.None{}, store.Transact(r.Context(), r.Control.Store(), r.Control, func(tx *store.Tx) error {
 		n, err := lookup.Network(tx.View, req.Network)
 		switch {
 		case err != nil || n.Encrypted():
@@ -37,8 +30,4 @@ func (h *Handlers) encrypt(w http.ResponseWriter, r *http.Request, c member.Cont
 		tx.Update(&next)
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	return wire.ReplyOK(w)
 }

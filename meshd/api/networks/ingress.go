@@ -34,12 +34,12 @@ func (h *Handlers) completeIngress(c *store.Cluster, n *store.Network) error {
 	for _, c := range options.Configs {
 		v4, v6 = v4 || c.Subnet.Addr().Is4(), v6 || c.Subnet.Addr().Is6()
 	}
-	if !v4 && h.MeshSubnet != nil {
+	if !v4 && h.Host != nil {
 		var pools []netip.Prefix
 		if c != nil {
 			pools = c.DefaultAddrPool
 		}
-		p, err := h.MeshSubnet(pools)
+		p, err := h.Host.MeshSubnet(pools)
 		if err != nil {
 			return err
 		}

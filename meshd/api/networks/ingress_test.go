@@ -7,15 +7,12 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 func TestReplaceIngress(t *testing.T) {
-	r := apitest.New(t, func(c *api.Config) {
-		c.MeshSubnet = func([]netip.Prefix) (netip.Prefix, error) { return netip.MustParsePrefix("10.254.0.0/16"), nil }
-	})
+	r := apitest.New(t)
 	const own = `{"Name":"own","Driver":"overlay","Ingress":true,"Options":{"com.docker.network.driver.mtu":"1200"}}`
 	r.Do("POST", "/networks/create", own).Want(409, "ingress network (ingress) is already present")
 	r.Do("POST", "/services/create", `{"Name":"web","TaskTemplate":{"ContainerSpec":{"Image":"nginx"}},"EndpointSpec":{"Ports":[{"TargetPort":80,"PublishedPort":8080}]}}`).Want(201, "")

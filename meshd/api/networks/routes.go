@@ -16,7 +16,7 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(get, "/networks", h.list, access.View),
 		wire.NewRoute(post, "/networks/create", h.create, access.Deploy),
 		wire.NewRoute(post, "/networks/prune", h.Engine.Prune(h.prune), access.Administer),
-		wire.NewRoute(post, report.EncryptPath, member.OnManager(h.Node, h.encrypt), access.Administer),
+		member.Handle(h.Node, report.EncryptNetwork, encrypt),
 		wire.NewRoute(get, "/networks/*", h.inspect, access.View),
 		wire.NewRoute(http.MethodDelete, "/networks/*", h.remove, access.Deploy),
 	}

@@ -8,14 +8,13 @@ import (
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
-	"github.com/meshd/meshd/meshd/api/enter"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/hijack"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web/duplex"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -24,7 +23,7 @@ import (
 // To run a command in a task on another node, meshctl sends requests of Docker's exec API to a manager, with this prefix. The
 // manager forwards them through the node's tunnel. On the node, api.Server.TaskEngine forwards them to the
 // engine if they are for the container of a task. Requests for reports about a node's data plane have /net/ behind the ID.
-const nodesPrefix = "/mesh/nodes/"
+const nodesPrefix = endpoint.NodesPath
 
 // EnginePath is the path prefix of requests to a node's engine in its tunnel.
 const EnginePath = "/engine"
@@ -52,37 +51,38 @@ func WithoutVersion(r *http.Request) *http.Request {
 	return r
 }
 
-// ForwardRoutes returns the routes of requests to other nodes.
-func ForwardRoutes(n member.Node) []wire.Route {
+// ForwardRoutes returns the routes of requests to other nodes: to their engines, and to the Forwarded endpoints among local.
+func ForwardRoutes(n member.Node, local []wire.Route) (routes []wire.Route) {
 	get, post := http.MethodGet, http.MethodPost
-	pass := func(check enter.Check) wire.Handler { return checked(n, check, forward) }
-	withoutTarget := pass(func(enter.Request) (any, error) { return nil, nil })
-	return []wire.Route{
-		wire.NewRoute(get, nodesPrefix+"*/net/check", withoutTarget, access.ViewAll),
-		wire.NewRoute(get, nodesPrefix+"*/net/flows", withoutTarget, access.ViewAll),
-		wire.NewRoute(get, nodesPrefix+"*/net/peers", withoutTarget, access.ViewAll),
-		wire.NewRoute(get, nodesPrefix+"*/net/trace", withoutTarget, access.ViewAll),
-		wire.NewRoute(get, nodesPrefix+"*/containers/*/json", checked(n, enter.Container, inspectContainer), access.Deploy),
-		wire.NewRoute(post, nodesPrefix+"*/containers/*/exec", pass(enter.CreateExec), access.Deploy),
-		wire.NewRoute(post, nodesPrefix+"*/containers/*/attach", pass(enter.OneOff), access.Deploy),
-		wire.NewRoute(post, nodesPrefix+"*/containers/*/wait", pass(enter.OneOff), access.Deploy),
-		wire.NewRoute(post, nodesPrefix+"*/containers/*/resize", pass(enter.OneOff), access.Deploy),
-		wire.NewRoute(post, nodesPrefix+"*/containers/*/kill", pass(enter.OneOff), access.Deploy),
-		wire.NewRoute(post, nodesPrefix+"*/exec/*/start", pass(enter.StartExec), access.Deploy),
-		wire.NewRoute(post, nodesPrefix+"*/exec/*/resize", pass(enter.Exec), access.Deploy),
-		wire.NewRoute(get, nodesPrefix+"*/exec/*/json", pass(enter.Exec), access.Deploy),
-		wire.NewRoute(get, nodesPrefix+"*/volumes/*", pass(enter.Volume), access.Deploy),
-		wire.NewRoute(http.MethodDelete, nodesPrefix+"*/volumes/*", pass(enter.Volume), access.Deploy),
+	pass := func(check enterCheck) wire.Handler { return checked(n, check, forward) }
+	withoutTarget := pass(func(enterRequest) (any, error) { return nil, nil })
+	for _, rt := range local {
+		if e := rt.Endpoint; e.Mode == endpoint.Forwarded {
+			routes = append(routes, wire.NewRoute(e.Method, e.PathOn("*"), withoutTarget, e.Right))
+		}
+	}
+	return append(routes,
+		wire.NewRoute(get, nodesPrefix+"*/containers/*/json", checked(n, enterContainer, inspectContainer), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/containers/*/exec", pass(enterCreateExec), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/containers/*/attach", pass(enterOneOff), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/containers/*/wait", pass(enterOneOff), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/containers/*/resize", pass(enterOneOff), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/containers/*/kill", pass(enterOneOff), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/exec/*/start", pass(enterStartExec), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/exec/*/resize", pass(enterExec), access.Deploy),
+		wire.NewRoute(get, nodesPrefix+"*/exec/*/json", pass(enterExec), access.Deploy),
+		wire.NewRoute(get, nodesPrefix+"*/volumes/*", pass(enterVolume), access.Deploy),
+		wire.NewRoute(http.MethodDelete, nodesPrefix+"*/volumes/*", pass(enterVolume), access.Deploy),
 		wire.NewRoute(http.MethodHead, nodesPrefix+"*/containers/*/archive", withoutTarget, access.Administer),
 		wire.NewRoute(http.MethodPut, nodesPrefix+"*/containers/*/archive", withoutTarget, access.Administer),
 		wire.NewRoute(get, nodesPrefix+"*/**", withoutTarget, access.Administer),
 		wire.NewRoute(post, nodesPrefix+"*/**", withoutTarget, access.Administer),
 		wire.NewRoute(http.MethodDelete, nodesPrefix+"*/**", withoutTarget, access.Administer),
-	}
+	)
 }
 
 // checked returns a handler that calls serve. Of a restricted user's request, serve gets only the URL, an upgrade, and the body from check.
-func checked(n member.Node, check enter.Check, serve func(http.ResponseWriter, *http.Request, member.Control, *store.Node)) wire.Handler {
+func checked(n member.Node, check enterCheck, serve func(http.ResponseWriter, *http.Request, member.Control, *store.Node)) wire.Handler {
 	return member.Streaming(n, func(w http.ResponseWriter, r *http.Request, c member.Control) error {
 		if member.InDeploy(r.Context()) { // a draft does not say what runs
 			return fault.New(http.StatusNotFound, "page not found")
@@ -94,7 +94,7 @@ func checked(n member.Node, check enter.Check, serve func(http.ResponseWriter, *
 			return err
 		}
 		if access.UserOf(r.Context()).Restricted() {
-			body, err := check(enter.Request{Request: r, Writer: w, Control: c, Engine: url.URL{Scheme: "http", Host: node.ID, Path: EnginePath}})
+			body, err := check(enterRequest{Request: r, Writer: w, Control: c, Engine: url.URL{Scheme: "http", Host: node.ID, Path: EnginePath}})
 			if err != nil {
 				return err
 			}
@@ -157,6 +157,6 @@ func forward(w http.ResponseWriter, r *http.Request, c member.Control, node *sto
 			wire.ReplyError(w, fault.New(http.StatusServiceUnavailable, "node %s: %v", node.Hostname(), err))
 		},
 	}
-	r = duplex.Allow(&proxy, r)
+	r = hijack.AllowDuplex(&proxy, r)
 	proxy.ServeHTTP(w, hijack.Allow(&proxy, w, r))
 }

@@ -1,4 +1,11 @@
-// Package nodes handles requests that list, change and remove nodes, and forwards requests to other nodes.
+// Package nodes handles API requests that list, update and remove nodes, and forwards requests to other nodes.
+//
+// Deployers reach their tasks and volumes through forwarded requests. The receiving node sees only the forwarding manager and not the user,
+// so the manager authorizes each target (enter.go).
+//
+// [TaskResolver] lets "docker exec", "inspect", "logs" and "cp" find a task of a Compose project by its ID, or by the name that Compose
+// would give its container. A manager finds tasks on all nodes, and a worker finds only its own. The resolver rejects commands such as
+// "docker stop" and "docker compose stop" for these projects, because they would report success while the tasks keep running (habits.go).
 package nodes
 
 import (
@@ -6,28 +13,30 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/access"
-	"github.com/meshd/meshd/meshd/api/addresses"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Handlers handles the requests about nodes. api.Config describes the fields.
+// Handlers handles the requests about nodes.
 type Handlers struct {
-	Node       member.Node
-	AllowNodes func([]netip.Addr) error
+	Node     member.Node
+	Firewall Firewall
+	// Evacuate is called before a node is removed by force.
+	Evacuate func(ctx context.Context, c member.Control, node string)
 }
 
 // Routes returns the routes of all handlers.
@@ -37,8 +46,8 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodGet, "/nodes/*", member.OnManager(h.Node, h.nodeInspect), access.View),
 		wire.NewRoute(http.MethodDelete, "/nodes/*", member.OnManager(h.Node, h.nodeRemove), access.Administer),
 		wire.NewRoute(http.MethodPost, "/nodes/*/update", member.OnManager(h.Node, h.nodeUpdate), access.Administer),
-		wire.NewRoute(http.MethodPost, "/mesh/shutdown", h.shutDown, access.Administer),
-		wire.NewRoute(http.MethodPost, "/mesh/firewall/allow", h.allowNode, access.Administer),
+		member.Handle(h.Node, report.ShutDown, h.shutDown),
+		member.Handle(h.Node, report.AllowNodes, h.allowNode),
 	}
 }
 
@@ -91,7 +100,7 @@ func (h *Handlers) nodeRemove(w http.ResponseWriter, r *http.Request, c member.C
 	force := wire.IsSet(r, "force")
 	awaitDemotion(r.Context(), c.Store(), r.PathValue("id"))
 	if force {
-		addresses.Vacate(r.Context(), c, r.PathValue("id"))
+		h.Evacuate(r.Context(), c, r.PathValue("id"))
 	}
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
 		n, err := lookup.Node(tx.View, r.PathValue("id"))
@@ -225,11 +234,6 @@ func otherManagers(v *store.View, id string) int {
 	return n
 }
 
-// shutDown stops the tasks of this node. It responds when all have stopped.
-func (h *Handlers) shutDown(w http.ResponseWriter, r *http.Request) error {
-	if err := h.Node.ShutDown(r.Context()); err != nil {
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+func (h *Handlers) shutDown(r member.Request, none endpoint.None) (endpoint.None, error) {
+	return none, h.Node.ShutDown(r.Context())
 }

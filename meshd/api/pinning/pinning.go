@@ -1,10 +1,12 @@
-// Package pinning decides which image a tag stands for when a service is deployed: the registry's, or one that only the cluster has.
+// Package pinning resolves an image tag to a fixed image when a service is deployed. That image comes from a registry, or exists only in
+// the cluster.
 //
-// Clients look up the digest of a tag, and write it into the service. The lookup changes nothing (lookup.go). If it has answered with
-// an image of this manager's engine, that is recorded when the service arrives (Pinner.Prepare), and package sources takes over.
+// Docker's clients look up the digest of a tag, and write it into the service's spec. The lookup itself stores nothing (lookup.go). If it
+// has returned an image of this manager's engine, [Pinner.Prepare] records that image when the spec arrives. From then on,
+// meshd/features/images decides which nodes keep a copy of the image.
 //
-// If the registry is down or denies access, a local image could be a downgrade. It is then not chosen if a service runs that tag from the
-// registry, or if the manager has pulled it from there. "meshctl image push --cluster" overrides that.
+// If the registry is down or denies access, a local image could be a downgrade. The lookup then does not choose the local image if a
+// service runs that tag from the registry, or if the manager has pulled it from there. "meshctl image push --cluster" overrides this rule.
 package pinning
 
 import (

@@ -1,4 +1,8 @@
-// Package preview says what a deploy would do. It compares two copies of the store, and runs the leader's control loops on the second.
+// Package preview computes what a deploy or a drain would do, without changing the cluster.
+//
+// It works on a draft, which is a private copy of the store. [Compare] lists the objects that differ between the store and a draft. [Plan]
+// also runs the leader's control loops on the draft, to predict the effects on tasks. [Drain] does the same for a node that is to be
+// drained.
 package preview
 
 import (

@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )

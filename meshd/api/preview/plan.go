@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web/traefik/stored"
+	"github.com/meshd/meshd/meshd/routing/traefik"
 	"github.com/meshd/meshd/orchestrator/deploy/rotation"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -26,7 +26,7 @@ const simulationTime = 20 * time.Second
 // result only those in the scope of the stores.
 func Plan(ctx context.Context, before, after *store.Store) (p report.Plan, _ error) {
 	all := after.Whole()
-	if err := settle(ctx, all, rotation.NewLoop(all, all.Local(), quiet), stored.NewLoop(all, all.Local(), quiet)); err != nil {
+	if err := settle(ctx, all, rotation.NewLoop(all, all.Local(), quiet), traefik.NewLoop(all, all.Local(), quiet)); err != nil {
 		return p, err
 	}
 	var ids []string // of the services in p.Objects, which come last

@@ -1,8 +1,10 @@
-// Package runs serves one-off commands. Each is a task that lasts as long as the request that has created it. The client attaches to the
-// container through the route to its node's engine, and then asks for the start.
+// Package runs handles API requests for one-off commands of services.
 //
-// The task reserves no resources, and gets no volumes with the slot in their name. It outlasts updates and drains, and a move of its
-// volumes waits for it.
+// A one-off command is a task that lives as long as the request that created it. The client first attaches to the task's container with a
+// request that a manager forwards to the task's node. It then asks to start the command.
+//
+// The task reserves no resources, and does not mount volumes whose names contain the slot number. Updates and drains do not stop it, and a
+// move of its volumes waits until it has ended.
 package runs
 
 import (
@@ -14,7 +16,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/pinning"
@@ -32,24 +34,23 @@ const (
 	removeTimeout = 5 * time.Second
 )
 
-// Routes returns the routes of one-off commands. A request with a template has a route of its own.
+// Routes returns the routes of one-off commands.
 func Routes(n member.Node, pins *pinning.Pinner) []wire.Route {
-	create := member.Streaming(n, func(w http.ResponseWriter, r *http.Request, c member.Control) error { return run(w, r, c, pins) })
+	create := func(w http.ResponseWriter, r *http.Request, c member.Control) error { return run(w, r, c, pins) }
 	return []wire.Route{
-		wire.NewRoute(http.MethodPost, "/mesh/services/*/run", create, access.Deploy),
-		wire.NewRoute(http.MethodPost, "/mesh/services/*/run-template", create, access.Deploy),
-		wire.NewRoute(http.MethodPost, "/mesh/runs/*/start", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Attached = true })), access.Deploy),
-		wire.NewRoute(http.MethodPost, "/mesh/runs/*/renew", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Renewals++ })), access.Deploy),
+		member.HandleRaw(n, report.Run.Spec, create),
+		member.HandleRaw(n, report.RunTemplate.Spec, create),
+		member.Handle(n, report.StartRun, start),
+		member.Handle(n, report.RenewRun, renew),
 	}
 }
 
-func changing(edit func(*store.Task)) member.ManagerHandler {
-	return func(w http.ResponseWriter, r *http.Request, c member.Control) error {
-		if err := change(r.Context(), c, r.PathValue("id"), edit); err != nil {
-			return err
-		}
-		return wire.ReplyOK(w)
-	}
+func start(r member.Request, none endpoint.None) (endpoint.None, error) {
+	return none, change(r.Context(), r.Control, r.ID(), func(t *store.Task) { t.OneOff.Attached = true })
+}
+
+func renew(r member.Request, none endpoint.None) (endpoint.None, error) {
+	return none, change(r.Context(), r.Control, r.ID(), func(t *store.Task) { t.OneOff.Renewals++ })
 }
 
 func change(ctx context.Context, c member.Control, id string, edit func(*store.Task)) error {

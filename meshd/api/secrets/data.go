@@ -10,7 +10,6 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
-	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/deploy/rotation"
 	"github.com/meshd/meshd/orchestrator/limits"
@@ -67,15 +66,12 @@ func (h payloadHandlers) checkSize(all []payload, size int) error {
 
 // updateData changes the data of any secret or config. It updates the services before it responds, so that the client can wait for
 // them. If this manager fails on the way, the leader updates the rest.
-func (h payloadHandlers) updateData(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	var want report.NewData
-	if err := wire.DecodeBody(w, r, &want); err != nil {
-		return err
-	}
+func (h payloadHandlers) updateData(r member.Request, want report.NewData) (out report.DataUpdate, _ error) {
+	c := r.Control
 	var p payload
-	var out report.DataUpdate
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) (err error) {
-		if p, err = h.findOwn(tx, r); err != nil {
+		p, err = h.findOwn(tx, r.Request)
+		if err != nil {
 			return err
 		}
 		p.spec.Data = want.Data
@@ -86,19 +82,18 @@ func (h payloadHandlers) updateData(w http.ResponseWriter, r *http.Request, c me
 		return h.save(tx, p)
 	})
 	if err != nil {
-		return err
+		return out, err
 	}
 	for _, id := range out.Services {
 		err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error { return rotation.Roll(tx, id, p.id, time.Now().UTC()) })
 		if err != nil {
-			return fmt.Errorf("%s %s has the new data, but service %s was not updated yet: %w", h.kind, p.spec.Name, id, err)
+			return out, fmt.Errorf("%s %s has the new data, but service %s was not updated yet: %w", h.kind, p.spec.Name, id, err)
 		}
 	}
 	if stack := p.spec.Labels[store.StackLabel]; stack != "" && out.Changed {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("the next deploy of stack %s replaces this data with what its stack file names", stack))
 	}
-	wire.Reply(w, http.StatusOK, out)
-	return nil
+	return out, nil
 }
 
 // affectedBy returns the services whose tasks may have another version of a secret or config than next.

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -27,17 +28,19 @@ import (
 func Routes(n member.Node) (table []wire.Route) {
 	get, post, del := http.MethodGet, http.MethodPost, http.MethodDelete
 	m := func(f member.ManagerHandler) wire.Handler { return member.OnManager(n, f) }
-	for _, d := range []payloadHandlers{secretHandlers(), configHandlers()} {
+	secrets, configs := secretHandlers(), configHandlers()
+	for _, d := range []payloadHandlers{secrets, configs} {
 		base := "/" + d.kind + "s"
 		table = append(table,
 			wire.NewRoute(get, base, m(d.list), access.View),
 			wire.NewRoute(post, base+"/create", m(d.create), access.Deploy),
 			wire.NewRoute(get, base+"/*", m(d.inspect), access.View),
 			wire.NewRoute(del, base+"/*", m(d.remove), access.Deploy),
-			wire.NewRoute(post, base+"/*/update", m(d.update), access.Deploy),
-			wire.NewRoute(post, "/mesh"+base+"/*/data", m(d.updateData), access.Deploy))
+			wire.NewRoute(post, base+"/*/update", m(d.update), access.Deploy))
 	}
-	return table
+	return append(table,
+		member.Handle(n, report.UpdateSecretData, secrets.updateData),
+		member.Handle(n, report.UpdateConfigData, configs.updateData))
 }
 
 // payload is a secret or a config. SecretSpec has all fields of ConfigSpec.

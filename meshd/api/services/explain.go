@@ -1,26 +1,22 @@
 package services
 
 import (
-	"net/http"
-
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
-	"github.com/meshd/meshd/meshd/observe/connections/survey"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
-func (h *Handlers) taskExplain(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	var out report.Explanation
+func (h *Handlers) taskExplain(r member.Request, _ endpoint.None) (out report.Explanation, _ error) {
 	var t *store.Task
-	err := lookup.View(c.Store(), func(v *store.View) (err error) {
-		t, err = lookup.Task(v, r.PathValue("id"))
+	err := lookup.View(r.Control.Store(), func(v *store.View) (err error) {
+		t, err = lookup.Task(v, r.ID())
 		if err != nil {
 			return err
 		}
@@ -31,12 +27,11 @@ func (h *Handlers) taskExplain(w http.ResponseWriter, r *http.Request, c member.
 		return nil
 	})
 	if err != nil {
-		return err
+		return out, err
 	}
-	out.Refused = survey.RefusedTo(r.Context(), c, t)
+	h.Explain(r.Context(), r.Control, t, &out)
 	if t.Status.State == swarm.TaskStateRunning {
-		out.Findings = arrival.AskTask(r.Context(), c, t)
+		out.Findings = arrival.AskTask(r.Context(), r.Control, t)
 	}
-	wire.Reply(w, http.StatusOK, out)
-	return nil
+	return out, nil
 }

@@ -26,6 +26,6 @@ func vpn(ports ...uint32) swarm.ServiceSpec {
 // TestWireGuardPortsGiveWay checks that services can publish WireGuard's ports, unless a user has chosen them for WireGuard.
 func TestWireGuardPortsGiveWay(t *testing.T) {
 	apitest.New(t).Do("POST", "/services/create", vpn(51820)).Want(201, "")
-	r := apitest.New(t, func(c *api.Config) { c.GivenPorts.WireGuard = true })
+	r := apitest.New(t, func(c *api.Config) { c.Ports.Given.WireGuard = true })
 	r.Do("POST", "/services/create", vpn(51821)).Want(400, "port '51821/udp' is already in use by the swarm itself, for WireGuard")
 }

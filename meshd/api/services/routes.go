@@ -1,7 +1,9 @@
-// Package services handles requests for services and their tasks, including logs and the use of resources.
+// Package services handles API requests for services and their tasks, including logs and resource usage. To report usage, it collects the
+// figures of each task from the nodes, and sums them by service.
 package services
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/meshd/meshd/meshd/access"
@@ -15,13 +17,16 @@ import (
 	"github.com/meshd/meshd/meshd/observe/usage"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/logs"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Handlers handles the requests about services and tasks.
 type Handlers struct {
-	Node   member.Node
-	Engine *engine.Engine
-	Images *pinning.Pinner
+	// Explain adds what features know of a task.
+	Explain func(context.Context, member.Control, *store.Task, *report.Explanation)
+	Node    member.Node
+	Engine  *engine.Engine
+	Images  *pinning.Pinner
 	// Ports are the ports of meshd itself, which services cannot publish.
 	Ports     spec.NodePorts
 	Queue     throttle.Queue
@@ -38,12 +43,12 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodDelete, "/services/*", member.OnManager(h.Node, h.serviceRemove), access.Deploy),
 		wire.NewRoute(http.MethodPost, "/services/*/update", member.OnManager(h.Node, h.serviceUpdate), access.Operate),
 		wire.NewRoute(http.MethodGet, "/services/*/logs", member.Streaming(h.Node, h.serviceLogs), access.View),
-		wire.NewRoute(http.MethodGet, report.LogsPath, member.Streaming(h.Node, h.searchLogs), access.View),
-		wire.NewRoute(http.MethodGet, usage.Path, member.Unsynced(h.Node, h.serviceUsage), access.View),
-		wire.NewRoute(http.MethodGet, usage.RequestsPath, member.Unsynced(h.Node, h.serviceRequests), access.View),
+		member.HandleRaw(h.Node, report.SearchLogs.Spec, h.searchLogs),
+		member.HandleRaw(h.Node, usage.Get.Spec, h.serviceUsage),
+		member.HandleRaw(h.Node, usage.GetRequests.Spec, h.serviceRequests),
 		wire.NewRoute(http.MethodGet, "/tasks", member.OnManager(h.Node, h.taskList), access.View),
 		wire.NewRoute(http.MethodGet, "/tasks/*", member.OnManager(h.Node, h.taskInspect), access.View),
 		wire.NewRoute(http.MethodGet, "/tasks/*/logs", member.Streaming(h.Node, h.taskLogs), access.View),
-		wire.NewRoute(http.MethodGet, "/mesh/tasks/*/explain", member.OnManager(h.Node, h.taskExplain), access.View),
+		member.Handle(h.Node, report.ExplainTask, h.taskExplain),
 	}
 }

@@ -27,8 +27,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 	"github.com/meshd/meshd/orchestrator/volumes/renames"
+	"github.com/meshd/meshd/orchestrator/volumes/schedule"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 	"github.com/meshd/meshd/overlay/policy"
 )

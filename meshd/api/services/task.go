@@ -163,8 +163,8 @@ func (h *Handlers) taskList(w http.ResponseWriter, r *http.Request, c member.Con
 	if err != nil {
 		return err
 	}
-	if len(overdue) > 0 {
-		explainAwake(out, overdue, c.WhyAwake(r.Context(), slices.Collect(maps.Keys(overdue))))
+	if waker, found := member.Part[member.Waker](c.Parts()); found && len(overdue) > 0 {
+		explainAwake(out, overdue, waker.WhyAwake(r.Context(), slices.Collect(maps.Keys(overdue))))
 	}
 	wire.ReplyList(w, out)
 	return nil

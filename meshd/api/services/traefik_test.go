@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/spec"
-	"github.com/meshd/meshd/meshd/web/traefik/stored"
+	"github.com/meshd/meshd/meshd/routing/traefik"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -22,7 +22,7 @@ func TestLabelsForTraefik(t *testing.T) {
 	r := apitest.New(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	var loop sync.WaitGroup
-	loop.Go(func() { stored.NewLoop(r.Control.Store(), r.Control, slog.New(slog.DiscardHandler)).Run(ctx) })
+	loop.Go(func() { traefik.NewLoop(r.Control.Store(), r.Control, slog.New(slog.DiscardHandler)).Run(ctx) })
 	defer loop.Wait()
 	defer cancel()
 
@@ -92,7 +92,7 @@ func TestNewLeaderTranslatesStoredRoutes(t *testing.T) {
 		"mesh.http.traefik-1.host": "a.example", "mesh.http.traefik-1.path": "/x", "mesh.http.traefik-1.allow": "0.0.0.0/32",
 	}
 	r.Create(s)
-	loop := stored.NewLoop(r.Control.Store(), r.Control, slog.New(slog.DiscardHandler))
+	loop := traefik.NewLoop(r.Control.Store(), r.Control, slog.New(slog.DiscardHandler))
 	r.Control.Store().View(loop.Reset)
 	if _, err := loop.Round(t.Context()); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,6 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/observe/usage"
-	"github.com/meshd/meshd/meshd/observe/usage/collect"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -18,7 +17,7 @@ func (h *Handlers) serviceUsage(w http.ResponseWriter, r *http.Request, c member
 	if err != nil {
 		return err
 	}
-	return h.Queue.Reply(w, r, func() (any, error) { return collect.Report(r.Context(), c.Store(), c.Nodes(), q), nil })
+	return h.Queue.Reply(w, r, func() (any, error) { return collectUsage(r.Context(), c.Store(), c.Nodes(), q), nil })
 }
 
 // serviceRequests returns the rate, errors and latency of the requests to services.
@@ -30,7 +29,7 @@ func (h *Handlers) serviceRequests(w http.ResponseWriter, r *http.Request, c mem
 	if q.History {
 		return fault.Invalid("requests have no history: use the metrics")
 	}
-	return h.Queue.Reply(w, r, func() (any, error) { return collect.Requests(r.Context(), c.Store(), c.Nodes(), q.Service), nil })
+	return h.Queue.Reply(w, r, func() (any, error) { return collectRequests(r.Context(), c.Store(), c.Nodes(), q.Service), nil })
 }
 
 func usageQuery(r *http.Request, from *store.Store) (usage.Query, error) {

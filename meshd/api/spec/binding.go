@@ -2,7 +2,7 @@ package spec
 
 import (
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -17,7 +17,7 @@ func CheckBinding(v *store.View, labels map[string]string) error {
 		if s.Spec.Name != name {
 			continue
 		}
-		if _, err := web.ParseBinding(name, s.Spec.Data); err != nil {
+		if _, err := routing.ParseBinding(name, s.Spec.Data); err != nil {
 			return fault.Invalid("label %s: %v", label.ACMEBinding, err)
 		}
 		return nil

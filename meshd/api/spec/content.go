@@ -13,8 +13,8 @@ import (
 	"github.com/moby/sys/signal"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -63,7 +63,7 @@ func CheckNewData(v *store.View, o store.Object, data []byte) error {
 // checkProxySecret checks the new data of a secret if the HTTP proxy uses it. All nodes take it at once, so a mistake would be an outage.
 func checkProxySecret(v *store.View, name string, data []byte) error {
 	if v.Cluster().Spec.Labels[label.ACMEBinding] == name {
-		if _, err := web.ParseBinding(name, data); err != nil {
+		if _, err := routing.ParseBinding(name, data); err != nil {
 			return fault.Invalid("%v", err)
 		}
 	}

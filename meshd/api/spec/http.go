@@ -15,9 +15,9 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
-	"github.com/meshd/meshd/meshd/web/traefik"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/route"
+	"github.com/meshd/meshd/meshd/routing/traefik"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -46,7 +46,7 @@ func checkHTTP(v *store.View, s *swarm.ServiceSpec, selfID string, translated ma
 		}
 	}
 	const self = "~" // sorts after all IDs
-	services := []web.Service{{ID: self, Name: s.Name, Labels: s.Labels, Created: time.Unix(1<<40, 0)}}
+	services := []routing.Service{{ID: self, Name: s.Name, Labels: s.Labels, Created: time.Unix(1<<40, 0)}}
 	rivals := byHost.Find(v, hostsOf(s.Labels)...)
 	if len(translated) > 0 {
 		rivals = v.Services()
@@ -57,7 +57,7 @@ func checkHTTP(v *store.View, s *swarm.ServiceSpec, selfID string, translated ma
 			if r, ok := translated[o.Spec.Name]; ok { // a router of s may take a path from o
 				labels = r.Labels
 			}
-			services = append(services, web.Service{ID: o.ID, Name: o.Spec.Name, Labels: labels, Created: o.CreatedAt})
+			services = append(services, routing.Service{ID: o.ID, Name: o.Spec.Name, Labels: labels, Created: o.CreatedAt})
 		}
 	}
 	for _, p := range route.NewTable(services).Problems() {
@@ -148,10 +148,10 @@ func takenPorts(v *store.View, s *swarm.ServiceSpec) (out []string) {
 // validateHTTP checks the labels of a swarm that say who issues certificates, and which proxies are trusted.
 func validateHTTP(labels map[string]string) error {
 	switch v := label.Value(labels, label.ACME); v {
-	case "", web.Internal, web.Off:
+	case "", routing.Internal, routing.Off:
 	default:
 		if u, err := url.Parse(v); err != nil || u.Scheme != "https" || u.Host == "" {
-			return fault.Invalid("label %s=%s: must be the https URL of an ACME directory, %s or %s", label.ACME, v, web.Internal, web.Off)
+			return fault.Invalid("label %s=%s: must be the https URL of an ACME directory, %s or %s", label.ACME, v, routing.Internal, routing.Off)
 		}
 	}
 	if _, err := route.ParseNetworks(labels[label.HTTPProxies]); err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/leader/reaper"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
+	"github.com/meshd/meshd/orchestrator/volumes/schedule"
 )
 
 // validateLabels checks the mesh.* labels of a service, by their declarations and with the parsers that these name. Admit checks those

@@ -6,7 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
@@ -14,7 +14,7 @@ import (
 func TestWarnsOfLimitsThatNodesIgnore(t *testing.T) {
 	pi, server := &store.Node{}, &store.Node{}
 	pi.ID, pi.Description.Hostname, server.ID, server.Description.Hostname = "a", "pi", "b", "server"
-	pi.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.NoMemoryLimit)}
+	pi.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(capability.NoMemoryLimit)}
 	st, p := storetest.New()
 	storetest.Create(t, st, p, pi, server)
 	for limit, want := range map[swarm.Limit]int{{MemoryBytes: 1 << 30, Pids: 100}: 1, {NanoCPUs: 1e9}: 0} {

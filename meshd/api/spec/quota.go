@@ -8,7 +8,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/leader/autoscale"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -18,7 +17,7 @@ import (
 // CheckGrowth returns an error if the leader must not store a service with more replicas. An earlier version may have stored its labels
 // without a check.
 func CheckGrowth(v *store.View, s *store.Service) error {
-	return cmp.Or(autoscale.Admit(v, s.Active(), s), checkTasks(v, s.Active(), s.ID), checkPublished(v, s.Active(), s.ID))
+	return cmp.Or(AdmitScaling(v, s.Active(), s), checkTasks(v, s.Active(), s.ID), checkPublished(v, s.Active(), s.ID))
 }
 
 // checkTasks returns an error if the services of the swarm would request more tasks than allowed. A service that

@@ -15,7 +15,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/label/primary"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
-	"github.com/meshd/meshd/orchestrator/leader/autoscale"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -128,7 +127,7 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	if err := volumes.CheckOptions(v, spec, v.Service(selfID), services.Tasks(spec.Mode, 0)); err != nil {
 		return err
 	}
-	if err := autoscale.Admit(v, spec, v.Service(selfID)); err != nil {
+	if err := AdmitScaling(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
 	return checkPorts(v, spec, selfID)

@@ -3,9 +3,8 @@ package spec
 import (
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/web/route"
-	"github.com/meshd/meshd/meshd/web/traefik"
-	"github.com/meshd/meshd/meshd/web/traefik/stored"
+	"github.com/meshd/meshd/meshd/routing/route"
+	"github.com/meshd/meshd/meshd/routing/traefik"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -14,7 +13,7 @@ func translate(v *store.View, s *swarm.ServiceSpec) map[string]traefik.Result {
 	if !traefik.Concerns(s.Labels) {
 		return nil
 	}
-	return stored.Translate(v, s)
+	return traefik.ForService(v, s)
 }
 
 // resolveHTTP adds the routes for the Traefik labels of a spec, and checks all its routes. The leader updates the other services.
@@ -29,7 +28,7 @@ func resolveHTTP(v *store.View, s *swarm.ServiceSpec, selfID string) error {
 // TraefikProblems returns what is not translated, of all services. "docker stack deploy" does not print the warnings of a service
 // that it creates.
 func TraefikProblems(v *store.View) (out []route.Problem) {
-	translated := stored.Translate(v, nil)
+	translated := traefik.ForService(v, nil)
 	for _, s := range v.Services() {
 		for _, text := range translated[s.Spec.Name].Problems {
 			out = append(out, route.Problem{Service: s.ID, Name: s.Spec.Name, Text: text})

@@ -3,7 +3,6 @@ package stacks
 import (
 	"cmp"
 	"context"
-	"net/http"
 	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -14,30 +13,22 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
-	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// check tells a restricted user all that a deploy lacks. It changes nothing.
-func (h *Handlers) check(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	var in report.StackCheck
-	if err := wire.DecodeBody(w, r, &in); err != nil {
-		return err
-	}
-	err := cmp.Or(scope.Need(access.UserOf(r.Context()), access.Deployer, r.PathValue("id"), "a deploy"),
+func (h *Handlers) check(r member.Request, in report.StackCheck) (out report.StackChecked, _ error) {
+	err := cmp.Or(scope.Need(access.UserOf(r.Context()), access.Deployer, r.ID(), "a deploy"),
 		spec.CheckObjectCount("service", len(in.Services)-1, limits.Services))
 	if err != nil {
-		return err
+		return out, err
 	}
-	var out report.StackChecked
-	c.Store().View(func(v *store.View) { err = h.lacking(v, access.UserOf(r.Context()), r.PathValue("id"), in) })
+	r.Control.Store().View(func(v *store.View) { err = h.lacking(v, access.UserOf(r.Context()), r.ID(), in) })
 	if err != nil {
 		out.Refusal = err.Error()
 	}
-	wire.Reply(w, http.StatusOK, out)
-	return nil
+	return out, nil
 }
 
 // lacking returns the error of allow.Stack. It skips the services that are invalid, which the deploy reports.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/scope"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/preview"
@@ -75,23 +76,20 @@ func (s *drafts) remove(id string) {
 	delete(s.all, id)
 }
 
-func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	var stack report.DraftRequest
-	if err := wire.DecodeBody(w, r, &stack); err != nil {
-		return err
-	}
+func (h *Handlers) createDraft(r member.Request, stack report.DraftRequest) (report.Draft, error) {
 	if stack.Name == "" {
-		return fault.Invalid("the name of the stack is missing")
+		return report.Draft{}, fault.Invalid("the name of the stack is missing")
 	}
+	c := r.Control
 	if u := access.UserOf(r.Context()); u.Restricted() {
 		if err := scope.Need(u, access.Deployer, stack.Name, "a deploy"); err != nil {
-			return err
+			return report.Draft{}, err
 		}
 		u.Stacks = []string{stack.Name}
 		c = member.Scoped(c, scope.Scope{User: u})
 	}
 	awaitClosed(r.Context(), c, stack.Name)
-	deploy := h.newDeploy(r, c, stack.Name)
+	deploy := h.newDeploy(r.Request, c, stack.Name)
 	deploy.Unsent = stack.Unsent
 	d, err := newDraft(r.Context(), c, deploy)
 	if err == nil {
@@ -102,18 +100,17 @@ func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.
 		err = h.drafts.add(d)
 	}
 	if err != nil {
-		return err
+		return report.Draft{}, err
 	}
 	h.drafts.put(d)
-	wire.Reply(w, http.StatusCreated, report.Draft{ID: d.deploy.ID})
-	return nil
+	return report.Draft{ID: d.deploy.ID}, nil
 }
 
-func (h *Handlers) removeDraft(w http.ResponseWriter, r *http.Request) error {
-	if id := r.PathValue("id"); h.drafts.open(r, id) {
+func (h *Handlers) removeDraft(r member.Request, none endpoint.None) (endpoint.None, error) {
+	if id := r.ID(); h.drafts.open(r.Request, id) {
 		h.drafts.remove(id)
 	}
-	return wire.ReplyOK(w)
+	return none, nil
 }
 
 // draftable matches the requests of a deploy. Others could change something outside of the draft.

@@ -1,14 +1,17 @@
-// Package stacks handles stacks as a whole, of which Docker's API knows only a label.
+// Package stacks deploys and rolls back a stack as one unit, and serves its history. In Docker's API, a stack is only a label on separate
+// objects.
 //
-// meshctl sends the usual requests of a deploy to a draft, and then has it compared or stored (draft.go, drafts.go). Other clients
-// change the cluster request by request, and their deploys are recognized by the order of these (sessions.go). They cannot use a draft,
-// because they send no commit, and expect each response to mean that the change is stored. Both ways record deploys with history.Book.
+// There are two kinds of deploys, and both are recorded with history.Book:
 //
-// A draft is a copy of the store that records the transactions of the ordinary handlers. A deploy repeats them on the real store, as one batch. So
-// handlers change things only with store.Transact and member.Effect.
+//   - meshctl sends the usual requests of a deploy to a draft, and then previews or commits the draft (draft.go, drafts.go).
+//   - Other clients change the cluster one request at a time, and this package recognizes a deploy by the order of the requests
+//     (sessions.go). These clients cannot use a draft, because they send no commit, and expect each response to mean that the change is
+//     stored. meshctl also deploys like this behind a proxy that passes only Docker's API.
 //
-// Changes of more than 2.5 MiB are stored in several steps, which a failure of the manager can interrupt. meshctl works like the other
-// clients behind a proxy that passes only Docker's API.
+// A draft is a private copy of the store that records the transactions of the ordinary handlers. A commit replays them on the real store as
+// one batch. Handlers must therefore make all changes through store.Transact and member.Effect.
+//
+// A commit of more than 2.5 MiB takes several batches, so a failure of the manager can interrupt it.
 package stacks
 
 import (
@@ -53,13 +56,13 @@ func New(c Config) *Handlers {
 // Routes returns the routes of all handlers, except for those below a draft.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodPost, report.DraftsPath+"create", member.OnManager(h.Node, h.createDraft), access.Deploy),
-		wire.NewRoute(http.MethodDelete, report.DraftsPath+"*", h.removeDraft, access.Deploy),
-		wire.NewRoute(http.MethodPost, report.StacksPath+"*/check", member.OnManager(h.Node, h.check), access.Deploy),
-		wire.NewRoute(http.MethodGet, report.StacksPath+"*/history", member.OnManager(h.Node, h.history), access.View),
-		wire.NewRoute(http.MethodGet, report.StacksPath+"*/origin", member.OnManager(h.Node, origin), access.Deploy),
-		wire.NewRoute(http.MethodPost, report.StacksPath+"*/origin", member.OnManager(h.Node, setOrigin), access.Deploy),
-		wire.NewRoute(http.MethodPost, report.StacksPath+"*/rollback", member.OnManager(h.Node, h.rollback), access.Operate),
+		member.Handle(h.Node, report.CreateDraft, h.createDraft),
+		member.Handle(h.Node, report.RemoveDraft, h.removeDraft),
+		member.Handle(h.Node, report.CheckStack, h.check),
+		member.HandleList(h.Node, report.ListDeploys, h.history),
+		member.Handle(h.Node, report.GetOrigin, origin),
+		member.Handle(h.Node, report.SetOrigin, setOrigin),
+		member.Handle(h.Node, report.RollBackStack, h.rollback),
 	}
 }
 

@@ -18,7 +18,6 @@ import (
 	"github.com/meshd/meshd/meshd/api/preview"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/view"
-	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/deploy/history"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -34,18 +33,18 @@ func checkStack(c member.Control, stack string) error {
 	})
 }
 
-func (h *Handlers) history(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	stack := r.PathValue("id")
+func (h *Handlers) history(r member.Request) ([]report.Deploy, error) {
+	c, stack := r.Control, r.ID()
 	if err := checkStack(c, stack); err != nil {
-		return err
+		return nil, err
 	}
 	diff, err := strconv.ParseUint(cmp.Or(r.URL.Query().Get("diff"), "0"), 10, 64)
 	if err != nil {
-		return fault.Invalid("the parameter diff must be the number of a deploy")
+		return nil, fault.Invalid("the parameter diff must be the number of a deploy")
 	}
 	// A diff has the options of drivers in a form that package hide does not know.
 	if err := access.UserOf(r.Context()).Require(access.Operate, "the diff of a deploy"); diff > 0 && err != nil {
-		return err
+		return nil, err
 	}
 	awaitClosed(r.Context(), c, stack)
 	var out []report.Deploy
@@ -73,35 +72,28 @@ func (h *Handlers) history(w http.ResponseWriter, r *http.Request, c member.Cont
 			out[len(out)-1].ChangedSince = history.Drift(v, stack)
 		}
 	})
-	wire.ReplyList(w, out)
-	return nil
+	return out, nil
 }
 
-func (h *Handlers) rollback(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	var req report.RollbackRequest
-	if err := wire.DecodeBody(w, r, &req); err != nil {
-		return err
-	}
-	d, err := h.draftRollback(r.Context(), c, h.newDeploy(r, c, r.PathValue("id")), req.Number)
+func (h *Handlers) rollback(r member.Request, req report.RollbackRequest) (out report.Rollback, _ error) {
+	c := r.Control
+	d, err := h.draftRollback(r.Context(), c, h.newDeploy(r.Request, c, r.ID()), req.Number)
 	if err != nil {
-		return err
+		return out, err
 	}
 	warnings, err := d.review()
 	if err != nil {
-		return err
+		return out, err
 	}
-	out := report.Rollback{Number: d.deploy.Restores}
+	out.Number = d.deploy.Restores
 	if req.DryRun {
 		out.Plan, err = preview.Plan(r.Context(), d.before, d.state)
 	} else {
 		out.Plan, err = preview.Compare(d.before, d.state), d.commit(r.Context())
 		c.Store().View(func(v *store.View) { out.Services = unfinished(v, d.deploy.Stack, out.Plan) })
 	}
-	if err == nil {
-		out.Plan.Warnings = append(out.Plan.Warnings, warnings...)
-		wire.Reply(w, http.StatusOK, out)
-	}
-	return err
+	out.Plan.Warnings = append(out.Plan.Warnings, warnings...)
+	return out, err
 }
 
 // draftRollback returns a finished draft in which a stack has returned to the deploy with a number.

@@ -1,7 +1,6 @@
 package stacks
 
 import (
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net"
@@ -12,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -54,10 +54,7 @@ func TestDraftsAreLimited(t *testing.T) {
 		node, c := membertest.New(t)
 		h := New(Config{Node: node, Route: acceptAll})
 		create := func() string {
-			var d report.Draft
-			w := httptest.NewRecorder()
-			h.createDraft(w, httptest.NewRequest("POST", "/", strings.NewReader(`{"Name":"shop"}`)), c)
-			json.Unmarshal(w.Body.Bytes(), &d)
+			d, _ := h.createDraft(member.Request{Request: httptest.NewRequest("POST", "/", nil), Control: c}, report.DraftRequest{Name: "shop"})
 			return d.ID
 		}
 		send := func(id, path, body, want string) {

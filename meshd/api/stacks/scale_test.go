@@ -45,7 +45,7 @@ func TestDeploysKeepScaledReplicas(t *testing.T) {
 	deploy("web:2", 2)
 	want(3, "web:2")
 	grow(4)
-	c.Do("POST", report.StacksPath+"shop/rollback", "{}").Want(200, "")
+	c.Do("POST", report.RollBackStack.For("shop").Path, "{}").Want(200, "")
 	want(4, "web:1")
 	grow(5)
 	c.Run(0, "service", "rollback", "-d", "shop_web")

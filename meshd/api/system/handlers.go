@@ -6,6 +6,12 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 )
 
+// Host describes this machine.
+type Host interface {
+	// HasDockerSocket reports whether /var/run/docker.sock leads to meshd.
+	HasDockerSocket() bool
+}
+
 // Handlers combines the information of the engine with that of meshd.
 type Handlers struct{ Config }
 
@@ -15,8 +21,8 @@ type Config struct {
 	Engine *engine.Engine
 	// Version is meshd's own version.
 	Version string
-	// HasDockerSocket reports whether /var/run/docker.sock leads to meshd. It may be nil.
-	HasDockerSocket func() bool
+	// Host may be nil.
+	Host Host
 }
 
 // New returns the handlers.

@@ -20,7 +20,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/problems/checks"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/label/lint"
@@ -79,7 +79,7 @@ func (h *Handlers) getVersion(w http.ResponseWriter, r *http.Request) error {
 		Details: map[string]string{
 			"ApiVersion": high.String(), "MinAPIVersion": low.String(),
 			"Os": runtime.GOOS, "Arch": runtime.GOARCH, "GoVersion": runtime.Version(),
-			report.DockerSocket: strconv.FormatBool(h.HasDockerSocket != nil && h.HasDockerSocket()),
+			report.DockerSocket: strconv.FormatBool(h.Host != nil && h.Host.HasDockerSocket()),
 		},
 	})
 	wire.Reply(w, http.StatusOK, version)
@@ -192,10 +192,10 @@ func (h *Handlers) swarmInfo(ctx context.Context) swarm.Info {
 			out.Warnings = append(out.Warnings, lint.Warnings(lint.Object(cl))...)
 		}
 	})
-	if problem, advice := judge.Managers(out.Managers); problem != "" {
+	if problem, advice := checks.Managers(out.Managers); problem != "" {
 		out.Warnings = append(out.Warnings, problem+"; "+advice)
 	}
-	if problem, advice := judge.Nodes(out.Nodes, maxNodes); problem != "" {
+	if problem, advice := checks.Nodes(out.Nodes, maxNodes); problem != "" {
 		out.Warnings = append(out.Warnings, problem+"; "+advice)
 	}
 	return out

@@ -1,4 +1,6 @@
-// Package throttle limits the load that clients cause with requests for which a manager asks many nodes.
+// Package throttle limits the load from API requests that a manager fans out to many nodes.
+//
+// [Queue] limits how many such requests run at the same time. [Shared] lets concurrent requests share the result of one call.
 package throttle
 
 import (

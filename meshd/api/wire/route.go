@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/api/endpoint"
 )
 
 // Handler handles a request. If it returns an error, the server sends it to the client.
@@ -17,6 +18,8 @@ type Route struct {
 	segments []string
 	handler  Handler
 	Right    access.Right
+	// Endpoint is zero for the routes of Docker's API.
+	Endpoint endpoint.Spec
 }
 
 // NewRoute returns a route. A segment "*" of the pattern matches the name or ID of an object, which the handler

@@ -1,15 +1,15 @@
-// Package standby resolves the names of containers while meshd is stopped or has crashed.
+// Package standby answers the DNS queries of containers while meshd is stopped or has crashed.
 //
-// The daemon keeps its names in a file, and gives copies of some of its sockets to a shell, which waits for a pipe to close
-// (proc.Standby):
+// In the daemon, a [Supervisor] saves the DNS records to a file. It also passes copies of some of the resolver's sockets to a standby
+// process. That process is a shell that waits for a pipe to close (see proc.Standby):
 //
 //	daemon                          standby
-//	starts it                  ->   waits, and reads no query
-//	ends, for any reason            becomes the daemon's own program (Serve), and answers from the file
-//	(the next daemon) listens
-//	replaces the file          ->   takes no further queries, and exits
+//	starts the standby         ->   waits, and reads no query
+//	exits for any reason       ->   executes meshd (Serve), and answers from the file
+//	the next daemon listens
+//	and replaces the file      ->   stops reading queries, and exits
 //
-// The sockets are never closed in between, so queries wait instead of being refused.
+// The sockets stay open during both handovers, so queries wait instead of being refused.
 //
-// Versions without this package remove the file once they have a state, which ends the standby too.
+// Versions of meshd without this package remove the file once they have received the cluster's state. That also ends the standby.
 package standby

@@ -41,12 +41,12 @@ type file struct {
 }
 
 const (
-	// After a write, the keeper rests for restFactor times as long, since the names of a large cluster take a while.
+	// After a write, the Supervisor rests for restFactor times as long, since the names of a large cluster take a while.
 	restFactor = 20
 	retryPause = time.Second
 )
 
-// Config configures a Keeper.
+// Config configures a Supervisor.
 type Config struct {
 	// Path is that of the file. It must not survive a reboot.
 	Path, DriverDir string
@@ -55,13 +55,13 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Keeper is the daemon's side.
+// Supervisor is the daemon's side.
 //
 //	GOROUTINE        OWNS                   ENDS WITH
 //	Run              the file, the process  its ctx
 //	one per address  its sockets            Run, or a change of the address
 //	one per process  waiting for it         the process, or the daemon
-type Keeper struct {
+type Supervisor struct {
 	cfg    Config
 	writer string
 	wake   chan struct{}
@@ -85,13 +85,13 @@ type process struct {
 	serving sync.WaitGroup
 }
 
-// New returns a keeper that begins with some names.
-func New(cfg Config, first Names) *Keeper {
-	return &Keeper{cfg: cfg, writer: rand.Text(), wake: make(chan struct{}, 1), next: first}
+// New returns a Supervisor that begins with some names.
+func New(cfg Config, first Names) *Supervisor {
+	return &Supervisor{cfg: cfg, writer: rand.Text(), wake: make(chan struct{}, 1), next: first}
 }
 
 // Set replaces the names. They must not be modified afterwards.
-func (k *Keeper) Set(n Names) {
+func (k *Supervisor) Set(n Names) {
 	k.mu.Lock()
 	k.next = n
 	k.mu.Unlock()
@@ -99,7 +99,7 @@ func (k *Keeper) Set(n Names) {
 }
 
 // Run keeps the file current and a standby waiting. When ctx ends, the standby takes over.
-func (k *Keeper) Run(ctx context.Context) {
+func (k *Supervisor) Run(ctx context.Context) {
 	defer func() { k.waiting.release() }()
 	for failing := false; ; {
 		began, last := time.Now(), ctx.Err() != nil
@@ -119,7 +119,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) awaitChange(ctx context.Context) {
+func (k *Supervisor) awaitChange(ctx context.Context) {
 	var ended <-chan struct{}
 	if k.waiting != nil {
 		ended = k.waiting.ended
@@ -133,7 +133,7 @@ func (k *Keeper) awaitChange(ctx context.Context) {
 }
 
 // update starts the standby first, because a new file ends that of the previous daemon.
-func (k *Keeper) update(ctx context.Context) error {
+func (k *Supervisor) update(ctx context.Context) error {
 	k.mu.Lock()
 	names := k.next
 	k.mu.Unlock()
@@ -146,7 +146,7 @@ func (k *Keeper) update(ctx context.Context) error {
 	return errors.Join(err, k.write(names))
 }
 
-func (k *Keeper) write(names Names) error {
+func (k *Supervisor) write(names Names) error {
 	if k.written != nil && reflect.DeepEqual(names, *k.written) {
 		return nil
 	}
@@ -164,7 +164,7 @@ func (k *Keeper) write(names Names) error {
 }
 
 // start returns nil if there is no address.
-func (k *Keeper) start(ctx context.Context, listen []netip.AddrPort) (_ *process, err error) {
+func (k *Supervisor) start(ctx context.Context, listen []netip.AddrPort) (_ *process, err error) {
 	if len(listen) == 0 {
 		return nil, nil //nolint:nilnil // a node outside of a cluster needs none
 	}
@@ -204,7 +204,7 @@ func (k *Keeper) start(ctx context.Context, listen []netip.AddrPort) (_ *process
 }
 
 // share opens and serves the sockets for an address, and adds copies for the process.
-func (k *Keeper) share(ctx context.Context, p *process, addr netip.AddrPort) error {
+func (k *Supervisor) share(ctx context.Context, p *process, addr netip.AddrPort) error {
 	udp, tcp, err := dns.Listen(ctx, addr)
 	if err != nil {
 		return err

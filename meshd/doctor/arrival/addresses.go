@@ -1,5 +1,7 @@
-// Package arrival finds published ports and routes at which no visitor can arrive: no node has their address, a firewall
-// blocks them, or the task does not listen.
+// Package arrival finds published ports and HTTP routes that clients cannot reach.
+//
+// [Addresses] reports addresses that no node has. [Firewalls] and [Closed] report ports that a host firewall blocks. [Listeners] reports
+// ports on which the task does not listen.
 package arrival
 
 import (
@@ -17,7 +19,7 @@ import (
 	"github.com/meshd/meshd/internal/phrase"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/routing/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -59,7 +61,7 @@ func Addresses(ctx context.Context, c Cluster, services ...*swarm.ServiceSpec) (
 			Advice: "correct it in " + label.Publish + ", " + label.HTTPPublish + " or ports, unless a node gets that address or interface later",
 		}
 		if len(silent) > 0 {
-			f.Level, f.Says = report.Unseen, f.Says+" that responded (unknown: "+some(silent)+")"
+			f.Level, f.Says = report.Skipped, f.Says+" that responded (unknown: "+some(silent)+")"
 		}
 		out = append(out, f)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
@@ -34,7 +34,7 @@ func AskTask(ctx context.Context, c Cluster, t *store.Task) (out []report.Findin
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	if err := tunnel.Get(ctx, c.Nodes(), t.NodeID, TaskPath+t.ID, &out); err != nil {
-		return []report.Finding{{Check: ListenCheck, Level: report.Unseen, Says: "cannot see where the task listens: " + err.Error()}}
+		return []report.Finding{{Check: ListenCheck, Level: report.Skipped, Says: "cannot see where the task listens: " + err.Error()}}
 	}
 	return out
 }
@@ -46,7 +46,7 @@ func Listeners(name string, ports []plan.Arrival, l netns.Listening) (out []repo
 	var works, routed bool
 	byPort := map[string][]sockdiag.Socket{}
 	for _, s := range l.Sockets {
-		if s.Local.Addr() != engineResolver && (s.Local.Port() != web.CallPort || !s.Local.Addr().IsLoopback()) {
+		if s.Local.Addr() != engineResolver && (s.Local.Port() != routing.CallPort || !s.Local.Addr().IsLoopback()) {
 			port := portName(s.Local.Port(), ipvs.Protocol(s.Protocol))
 			if byPort[port] = append(byPort[port], s); s.Remote.Port() == 0 {
 				others = append(others, port)

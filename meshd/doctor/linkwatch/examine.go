@@ -139,13 +139,13 @@ func (w *Watcher) Check(ctx context.Context) []doctor.Finding {
 	links := slices.DeleteFunc(slices.Clone(w.cfg.Overlay.Links()), func(l overlay.UsedLink) bool { return absent[l.ID] })
 	_, nodes := w.cfg.Cluster()
 	if len(links) == 0 && len(nodes) > 1 {
-		return []doctor.Finding{{Check: check, Level: doctor.Unseen, Says: "not measured: no other node responds, or this one has no path yet"}}
+		return []doctor.Finding{{Check: check, Level: doctor.Skipped, Says: "not measured: no other node responds, or this one has no path yet"}}
 	}
 	rand.Shuffle(len(links), func(i, j int) { links[i], links[j] = links[j], links[i] })
 	links = links[:min(len(links), maxLinks)]
 	results, err := w.visit(ctx, links)
 	if err != nil {
-		return []doctor.Finding{{Check: check, Level: doctor.Unseen, Says: err.Error()}}
+		return []doctor.Finding{{Check: check, Level: doctor.Skipped, Says: err.Error()}}
 	}
 	examined := make([]examination, len(links))
 	var examinations sync.WaitGroup
@@ -174,7 +174,7 @@ func (w *Watcher) Check(ctx context.Context) []doctor.Finding {
 	}
 	if len(unmeasured) > 0 {
 		found = append(found, doctor.Finding{
-			Check: check, Level: doctor.Unseen, Says: "not measured: " + some(unmeasured),
+			Check: check, Level: doctor.Skipped, Says: "not measured: " + some(unmeasured),
 			Advice: "their meshd is stopped, or no manager could ask it",
 		})
 	}

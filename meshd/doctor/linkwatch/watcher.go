@@ -1,11 +1,12 @@
-// Package linkwatch probes the paths from this node to the others all the time, and finds those that are broken.
+// Package linkwatch continuously probes the network paths from this node to the other nodes, and detects broken ones.
 //
-// Every ten seconds, a node sends a few probes to the next four peers, so the cost does not grow with the cluster. A lost probe is no
-// fault yet. The peer may be busy, or have no responder. So the node examines that link: it sends probes for three seconds, and asks the
-// peer through a manager to do the same (witness.go). The peer's reply proves that its responder has run all that time, and tells in which
-// direction packets are lost. A link is broken after three such examinations in a row have found a fault.
+// Every ten seconds, a [Watcher] sends a few probes to the next four peers, so the cost does not grow with the cluster. A lost probe does
+// not prove a fault, because the peer may be busy or may run no responder. The node therefore examines that link. It sends probes for three
+// seconds, and asks the peer through a manager to do the same (witness.go). The peer's reply proves that its responder was running all that
+// time, and shows in which direction packets are lost.
 //
-// Broken links are visited each time, and work again after one examination without a fault.
+// A link counts as broken after three examinations in a row have found a fault. The Watcher probes broken links in every round, and one
+// examination without a fault marks a link as working again.
 package linkwatch
 
 import (

@@ -22,9 +22,10 @@ import (
 // in doubt. A node can ask only about its own links.
 
 const (
-	// managerPath is that of requests to managers, and NodePath that of their requests to the peer.
+	// managerPath is the path of a node's request to a manager.
 	managerPath = "/v1/witness"
-	NodePath    = "/mesh/net/witness"
+	// NodePath is the path of a manager's request to the peer.
+	NodePath = "/mesh/net/witness"
 	// questionsPerSecond and questionsBurst limit the requests of each node.
 	questionsPerSecond, questionsBurst = 3, 2 * maxTroubled
 	// askTimeout leaves a busy peer much time.

@@ -1,7 +1,7 @@
-// Package firewall decides for which addresses the host's firewall opens the ports between nodes: for the nodes of the swarm, and for a
-// while for machines that are about to join. Package overlay adds the rules.
+// Package firewall decides which addresses may reach the node-to-node ports through the host's firewall. It allows the nodes of the swarm
+// and, for a limited time, machines that are about to join. Package overlay installs the rules.
 //
-// The openings stand right before the firewall's default drop, so that the administrator's denials win.
+// The rules come directly before the firewall's default drop, so the administrator's own deny rules take precedence.
 package firewall
 
 import (

@@ -1,4 +1,5 @@
-// Package machine reads what meshd needs to know about its machine: addresses, routes, resolvers, and which process uses a port.
+// Package machine reads the configuration of the local machine, such as its interfaces, addresses, routes, name servers and hardware ID. It
+// also finds the process that uses a port, and chooses free subnets and ports.
 package machine
 
 import (

@@ -1,4 +1,4 @@
-// Package ports has the ports by which nodes reach each other.
+// Package ports defines the ports on which nodes communicate with each other, and their defaults.
 package ports
 
 import (

@@ -1,14 +1,15 @@
-// Package sockets opens the sockets of the API: a unix socket, and TCP addresses (tcp.go).
+// Package sockets opens the listeners of the API. [Open] returns the unix socket, and [TCP.Listen] opens TCP addresses.
 //
-// The unix socket's file outlives the daemon. A container that bind-mounts the socket holds the inode, not the path. If each daemon
-// created a new file, the container could no longer connect. A socket file cannot be bound again, so another process must hold the
-// socket while no daemon runs, even after SIGKILL:
+// The unix socket's file outlives the daemon. A container that bind-mounts the socket holds the inode, not the path, so it could no longer
+// connect if each daemon created a new file. A socket file cannot be bound again. Another process must therefore keep the socket open while
+// no daemon runs, even after SIGKILL:
 //
-//   - systemd, if meshd.socket is installed. It also starts the daemon for the first client.
-//   - Otherwise a separate process, the keeper (keeper.go). It would not be needed if containers mounted the whole directory, but
+//   - If meshd.socket is installed, systemd holds the socket. It also starts the daemon for the first client.
+//   - Otherwise a helper process holds it; see [Keep]. Containers would not need the helper if they mounted the whole directory, but
 //     programs expect the file /var/run/docker.sock.
 //
-// Clients that connect while the daemon starts wait in the listen backlog. If the start fails, they get the reason (refusal.go).
+// Clients that connect while the daemon starts wait in the listen backlog. If the start fails, they get an error with the reason; see
+// [Standby].
 package sockets
 
 import (

@@ -1,9 +1,9 @@
-// Package connections keeps a node's record of the connections that network policy has refused, or has seen in audit mode.
+// Package connections records the connections that network policy has denied on a node, or has seen in audit mode.
 //
-// Entries have names instead of the addresses of tasks, so they outlive tasks and stay few. Managers add the entries of other nodes to
-// their own record (package survey).
+// A [Recorder] keeps the entries and saves them to a file. Entries contain names instead of task addresses, so they outlive tasks and their
+// number stays small. Managers merge the entries of other nodes into their own record; see meshd/features/policy/audit.
 //
-// Backups of the cluster do not contain the record.
+// Cluster backups do not contain the record.
 package connections
 
 import (

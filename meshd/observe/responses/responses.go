@@ -1,6 +1,7 @@
-// Package responses keeps the counts of HTTP responses that the load balancer has seen at published ports and virtual IPs.
+// Package responses counts the HTTP responses that the load balancer has seen at published ports and virtual IPs.
 //
-// It has no goroutine. Each reader first collects what the kernel has counted, and the node looks for problems every ten seconds.
+// A [Counter] has no goroutine. Each call that reads it first collects the kernel's counts. That happens at least every ten seconds, when
+// the node checks for problems.
 package responses
 
 import (
@@ -12,15 +13,14 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
-	"github.com/meshd/meshd/meshd/web/attempts"
-	"github.com/meshd/meshd/meshd/web/measure"
-	"github.com/meshd/meshd/meshd/web/recent"
+	"github.com/meshd/meshd/meshd/routing/attempts"
+	"github.com/meshd/meshd/meshd/routing/measure"
+	"github.com/meshd/meshd/meshd/routing/recent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 

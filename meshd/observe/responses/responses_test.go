@@ -12,9 +12,9 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
-	"github.com/meshd/meshd/meshd/web/attempts"
-	"github.com/meshd/meshd/meshd/web/measure"
-	"github.com/meshd/meshd/meshd/web/recent"
+	"github.com/meshd/meshd/meshd/routing/attempts"
+	"github.com/meshd/meshd/meshd/routing/measure"
+	"github.com/meshd/meshd/meshd/routing/recent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 

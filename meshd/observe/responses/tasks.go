@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs/ebpf"
-	"github.com/meshd/meshd/meshd/web/recent"
+	"github.com/meshd/meshd/meshd/routing/recent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 

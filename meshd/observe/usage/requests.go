@@ -1,13 +1,9 @@
 package usage
 
-import "github.com/meshd/meshd/meshd/web/measure"
+import "github.com/meshd/meshd/meshd/routing/measure"
 
-const (
-	// RequestsPath is where managers serve a RequestReport.
-	RequestsPath = "/mesh/requests"
-	// NodeRequestsPath is where nodes serve a list of measure.Sample to managers.
-	NodeRequestsPath = "/mesh/net/requests"
-)
+// NodeRequestsPath is where nodes serve a list of measure.Sample to managers.
+const NodeRequestsPath = "/mesh/net/requests"
 
 // RequestReport has the requests that all nodes have seen in about the last minute, sorted by service.
 type RequestReport struct {

@@ -1,9 +1,9 @@
-// Package usage describes how much processor time and memory services and tasks use. Package recorder measures that on each node, and
-// package collect adds it up on a manager when a client asks.
+// Package usage declares the endpoints and types for the CPU time, memory and requests of services and tasks.
 //
-// So it causes no raft writes and no traffic at rest. Samples are counted back from the present, so clocks need not agree.
+// Package recorder measures CPU time and memory on each node. A manager collects the samples only when a client asks (meshd/api/services),
+// so they cause no raft writes and no traffic at rest. Samples are counted back from the present, so the clocks of nodes need not agree.
 //
-// The figures come from control groups. If their memory controller is disabled, memory is reported as zero.
+// The figures come from cgroups. If the memory controller is disabled, memory is reported as zero.
 package usage
 
 import (
@@ -12,8 +12,6 @@ import (
 )
 
 const (
-	// Path is where managers serve a Report.
-	Path = "/mesh/usage"
 	// NodePath is where nodes serve a NodeReport to managers.
 	NodePath = "/mesh/net/usage"
 	// Step is the time between two samples.

@@ -1,5 +1,7 @@
-// Package exposure finds routes and ports that are more open than their labels say. The API refuses them, and the list of problems has
-// those that exist.
+// Package exposure finds HTTP routes and published ports through which clients can bypass the access restrictions in a service's labels.
+//
+// A [Bypass] is an open path to a port that another path restricts. A [MixedRoute] is shared by services with different restrictions. The
+// API rejects specs that add either, and the list of problems shows those that already exist.
 package exposure
 
 import (
@@ -11,9 +13,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
-	"github.com/meshd/meshd/meshd/web/traefik/stored"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/route"
+	"github.com/meshd/meshd/meshd/routing/traefik"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -24,6 +26,7 @@ type MixedRoute struct {
 	Services     []string
 }
 
+// String explains the conflict to users.
 func (m MixedRoute) String() string {
 	return fmt.Sprintf("services %s share %s but differ in %s, so a client that one refuses can get through to another", strings.Join(m.Services, " and "), m.Route, m.Label)
 }
@@ -48,7 +51,7 @@ func PlannedMixed(v *store.View, next *swarm.ServiceSpec) []MixedRoute {
 	if next != nil {
 		labels[next.Name] = next.Labels
 	}
-	for name, r := range stored.Translate(v, next) {
+	for name, r := range traefik.ForService(v, next) {
 		labels[name] = r.Labels
 	}
 	return mixed(labels)
@@ -56,10 +59,10 @@ func PlannedMixed(v *store.View, next *swarm.ServiceSpec) []MixedRoute {
 
 // mixed takes the labels of all services, by name.
 func mixed(labels map[string]map[string]string) (out []MixedRoute) {
-	var services []web.Service
+	var services []routing.Service
 	for name, l := range labels {
 		if Weighted(l) {
-			services = append(services, web.Service{ID: name, Name: name, Stack: l[store.StackLabel], Labels: plan.HTTPLabels(l)})
+			services = append(services, routing.Service{ID: name, Name: name, Stack: l[store.StackLabel], Labels: plan.HTTPLabels(l)})
 		}
 	}
 	for p := range route.NewTable(services).Places() {

@@ -59,7 +59,7 @@ type constant struct{ kind, value string }
 func borrowed(t *testing.T) map[string]constant {
 	t.Helper()
 	all := map[string]constant{}
-	for _, f := range parse(t, "orchestrator/store/*.go", "orchestrator/volumes/health/*.go", "meshd/report/*.go") {
+	for _, f := range parse(t, "orchestrator/store/*.go", "meshd/report/*.go") {
 		each(f.Decls, func(s *ast.ValueSpec) {
 			for i, v := range s.Values {
 				if literal, ok := v.(*ast.BasicLit); ok {
@@ -128,7 +128,8 @@ func TestReferenceIsCurrent(t *testing.T) {
 var allowed = regexp.MustCompile(`^(catalog\.\w+|[\w.]+\.Reason|reason|""|string\((is\.Type|d\.Result|p\.Kind)\))$`)
 
 func TestReasonsAreDeclared(t *testing.T) {
-	files := parse(t, "meshd/problems/*.go", "meshd/problems/judge/*.go", "meshd/notify/*.go")
+	files := parse(t, "meshd/problems/*.go", "meshd/problems/checks/*.go", "meshd/check/*.go",
+		"meshd/features/*/checks.go", "meshd/features/*/failures.go", "meshd/features/alerts/*.go")
 	for _, source := range undeclared(files) {
 		t.Errorf("%s becomes a reason: use a constant of this package", source)
 	}
@@ -230,5 +231,8 @@ func callee(e ast.Expr) string {
 		return ""
 	}
 	name := types.ExprString(c.Fun)
+	if strings.Contains(strings.ToLower(name), "log.") { // a logger has a method Warn, too
+		return ""
+	}
 	return name[strings.LastIndex(name, ".")+1:]
 }

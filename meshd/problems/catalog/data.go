@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
 
 // Volumes: see docs/volumes.md.
@@ -30,10 +29,10 @@ const (
 	DirectoryReplaced = string(store.DirectoryReplaced)
 	// MoveFailed means that a volume could not be moved to another node.
 	// Remedy: Remove the cause that the problem names. meshd tries again.
-	MoveFailed = string(health.MoveFailed)
+	MoveFailed = "move_failed"
 	// OperationStuck means that a move, backup, restore or import of a volume has stayed in one phase for too long.
 	// Remedy: `meshctl volume operations` shows what it waits for, and `meshctl volume cancel` gives it up.
-	OperationStuck = string(health.OperationStuck)
+	OperationStuck = "operation_stuck"
 )
 
 // Backups: see docs/volume-backups.md.
@@ -41,10 +40,10 @@ const (
 	// BackupFailed means that the last backup of a volume or of the cluster's state has failed.
 	// Remedy: Remove the cause. `meshctl volume backup VOLUME` tries again at once; for the cluster's state, see `meshctl swarm backups
 	// ls`.
-	BackupFailed = string(health.BackupFailed)
+	BackupFailed = "backup_failed"
 	// BackupOverdue means that a scheduled backup of a volume or of the cluster's state was not made in time.
 	// Remedy: Check that the node with the volume runs, and that the managers reach the target.
-	BackupOverdue = string(health.BackupOverdue)
+	BackupOverdue = "backup_overdue"
 	// BackupTarget means that the backups of several services fail, probably because of their target.
 	// Remedy: Make sure that there is a target, that the managers reach it, and that it has room.
 	BackupTarget = "backup_target"
@@ -56,22 +55,22 @@ const (
 	PasswordUnsaved = "password_unsaved"
 	// BackupDamaged means that a check has found damage in the backups of a volume.
 	// Remedy: Examine the target's storage. Make a new backup, which repairs what it can, then run `meshctl volume check VOLUME`.
-	BackupDamaged = string(health.BackupDamaged)
+	BackupDamaged = "backup_damaged"
 	// BackupShrunk means that a volume has shrunk so much that data may be lost. None of its backups expire meanwhile.
 	// Remedy: If data is lost, restore a backup. Otherwise, run `meshctl volume accept --size VOLUME`.
-	BackupShrunk = string(health.BackupShrunk)
+	BackupShrunk = "backup_shrunk"
 	// RetentionStricter means that a changed label keeps fewer backups than before, and meshd waits before it removes them.
 	// Remedy: Undo the change, or confirm it with `meshctl volume accept --retention VOLUME`.
-	RetentionStricter = string(health.RetentionStricter)
+	RetentionStricter = "retention_stricter"
 	// CheckFailed means that the backups of a volume could not be checked.
 	// Remedy: Make sure that the leader reaches the target, then run `meshctl volume check VOLUME`.
-	CheckFailed = string(health.CheckFailed)
+	CheckFailed = "check_failed"
 	// CheckOverdue means that the backups of a volume have not been checked for three days.
 	// Remedy: Make sure that the leader reaches the target, then run `meshctl volume check VOLUME`.
-	CheckOverdue = string(health.CheckOverdue)
+	CheckOverdue = "check_overdue"
 	// PruneFailed means that expired backups of a volume could not be removed.
 	// Remedy: Make sure that the managers may delete files in the target, and that it has room.
-	PruneFailed = string(health.PruneFailed)
+	PruneFailed = "prune_failed"
 )
 
 // Images without a registry: see docs/images.md.

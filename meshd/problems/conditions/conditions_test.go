@@ -11,7 +11,7 @@ import (
 	"github.com/meshd/meshd/internal/overlimit"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
@@ -32,9 +32,9 @@ func TestProblemsOpenOutlastRestartsAndClose(t *testing.T) {
 		store.RouteFails:         requests(0, 110),
 		store.RouteUnserved:      func(m *machine) { m.traffic.Tasks, m.traffic.Unserved = nil, 110 },
 		store.PortTaken:          func(m *machine) { m.taken = map[uint16]string{80: "shop"} },
-		store.CallsFail:          func(m *machine) { m.faults = []web.CallFault{{Service: "s", Port: "80/http", Text: "a sends TLS"}} },
-		store.CertificateExpires: func(m *machine) { m.overdue = []web.Overdue{{Service: "s", Expires: time.Now().Add(time.Minute)}} },
-		store.CertificateMissing: func(m *machine) { m.overdue = []web.Overdue{{Service: "s", Error: "NXDOMAIN"}} },
+		store.CallsFail:          func(m *machine) { m.faults = []routing.CallFault{{Service: "s", Port: "80/http", Text: "a sends TLS"}} },
+		store.CertificateExpires: func(m *machine) { m.overdue = []routing.Overdue{{Service: "s", Expires: time.Now().Add(time.Minute)}} },
+		store.CertificateMissing: func(m *machine) { m.overdue = []routing.Overdue{{Service: "s", Error: "NXDOMAIN"}} },
 	} {
 		t.Run(string(want), func(t *testing.T) {
 			inCluster(t, func(c *cluster) {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/attempts"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/attempts"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -18,12 +18,12 @@ import (
 // maxPorts is the number of ports of a virtual IP on which a client can fail before it counts as a scanner.
 const maxPorts = 5
 
-// lookAtConnections judges published ports and virtual IPs.
-func (m *monitor) lookAtConnections() {
-	view := m.View()
-	if all, err := m.Traffic(); err == nil && len(view.Nodes) > 0 {
+// sampleConnections judges published ports and virtual IPs.
+func (m *monitor) sampleConnections() {
+	view := m.Dataplane.View()
+	if all, err := m.Kernel.Traffic(); err == nil && len(view.Nodes) > 0 {
 		before, ids := m.balanced, serviceIDs(view)
-		answered, responses := m.answered, m.Responses()
+		answered, responses := m.answered, m.Responses.Attempts()
 		m.balanced, m.answered = ways{}, ways{}
 		for _, t := range all {
 			key := wayKey{ids[t.Name], describeKey(t.Key)}
@@ -44,13 +44,13 @@ func (m *monitor) lookAtConnections() {
 // addResponses judges the status lines that the load balancer has counted.
 func (w *way) addResponses(key wayKey, t *ebpf.Traffic, added attempts.Counts) {
 	w.patient = true // a proxy of the user's own responds with errors whenever a task behind it restarts
-	w.update(store.RouteFails, web.Traffic{Service: key.service, Route: key.name, Counts: w.previous.Plus(added), Tasks: servingIn(t)})
+	w.update(store.RouteFails, routing.Traffic{Service: key.service, Route: key.name, Counts: w.previous.Plus(added), Tasks: servingIn(t)})
 }
 
 // servingIn identifies some tasks that get new connections.
 func servingIn(t *ebpf.Traffic) (tasks []string) {
 	for _, b := range t.Backends {
-		if !b.Draining && !b.Away && len(tasks) < web.NamedTasks {
+		if !b.Draining && !b.Away && len(tasks) < routing.NamedTasks {
 			tasks = append(tasks, b.Addr.String())
 		}
 	}
@@ -71,7 +71,7 @@ func (w *way) addConnections(key wayKey, t *ebpf.Traffic) {
 		}
 	}
 	w.connections.Add(netip.Addr{}, attempts.Succeeded, int64(t.Served))
-	now := web.Traffic{Service: key.service, Route: key.name, Counts: w.connections.Read(), Unserved: w.previous.Unserved}
+	now := routing.Traffic{Service: key.service, Route: key.name, Counts: w.connections.Read(), Unserved: w.previous.Unserved}
 	if !t.LocalOnly && !t.Hold { // these have no backend on purpose
 		now.Unserved += int64(t.Unserved)
 	}

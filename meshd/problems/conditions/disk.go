@@ -23,8 +23,8 @@ type disk struct {
 	sampled time.Time
 }
 
-func (m *monitor) lookAtDisks() {
-	dirs := m.Dirs()
+func (m *monitor) sampleDisks() {
+	dirs := append(m.Tasks.EngineDirs(), m.StateDir)
 	for _, c := range m.had(store.DiskLow, store.InodesLow, store.DiskFilling) {
 		dirs = append(dirs, c.Name) // the engine may not have named its directories yet
 	}

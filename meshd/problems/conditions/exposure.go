@@ -4,12 +4,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// lookAtOldPorts finds the ports that pass the firewall only because an earlier release has published them.
-func (m *monitor) lookAtOldPorts() {
-	if m.UnconfirmedPorts == nil {
-		return
-	}
-	switch ports, err := m.UnconfirmedPorts(); {
+// sampleOldPorts finds the ports that pass the firewall only because an earlier release has published them.
+func (m *monitor) sampleOldPorts() {
+	switch ports, err := m.Dataplane.UnconfirmedPorts(); {
 	case err != nil:
 		m.add(m.had(store.OldPortsOpen)...)
 	case ports != "":
@@ -17,13 +14,10 @@ func (m *monitor) lookAtOldPorts() {
 	}
 }
 
-// lookAtSockets finds the services that try to write through a read-only mount of the API's socket.
-func (m *monitor) lookAtSockets() {
-	if m.RefusedWrites == nil {
-		return
-	}
-	for name, request := range m.RefusedWrites() {
-		for _, t := range m.View().Tasks {
+// sampleSockets finds the services that try to write through a read-only mount of the API's socket.
+func (m *monitor) sampleSockets() {
+	for name, request := range m.Tasks.RefusedWrites() {
+		for _, t := range m.Dataplane.View().Tasks {
 			if t.ServiceName == name && t.LimitsSocket {
 				m.add(store.Condition{Type: store.WriteRefused, Service: t.Task.ServiceID, Error: request})
 			}

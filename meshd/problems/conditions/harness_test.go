@@ -19,14 +19,15 @@ import (
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/check"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/problems"
-	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/problems/checks"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/attempts"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/attempts"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -41,9 +42,9 @@ type machine struct {
 	pid, entries, calls    int
 	limits, proxyLimits    []overlimit.Status
 	table                  conntable.Status
-	traffic                web.Traffic
-	overdue                []web.Overdue
-	faults                 []web.CallFault
+	traffic                routing.Traffic
+	overdue                []routing.Overdue
+	faults                 []routing.CallFault
 	behind                 map[string]uint64
 	largest                store.Condition
 	renewAt                time.Time
@@ -72,7 +73,7 @@ func inCluster(t *testing.T, test func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{T: t, stop: func() {}, machine: machine{
 			free: 40e9, inodes: 1e6, pid: 1, renewAt: time.Now().Add(1000 * time.Hour),
-			traffic: web.Traffic{Service: "s", Route: "shop.example", Tasks: []string{"t"}},
+			traffic: routing.Traffic{Service: "s", Route: "shop.example", Tasks: []string{"t"}},
 		}}
 		c.store, c.raft = storetest.New()
 		s, task := &store.Service{}, &store.Task{}
@@ -87,12 +88,12 @@ func inCluster(t *testing.T, test func(*cluster)) {
 			n.ID, n.Status.State, n.Spec.Availability = id, swarm.NodeStateReady, swarm.NodeAvailabilityActive
 			storetest.Create(t, c.store, c.raft, n)
 		}
-		ours := slices.DeleteFunc(judge.All(), func(j judge.Judge) bool {
+		ours := slices.DeleteFunc(checks.All(), func(j check.Check) bool {
 			other := true
 			j.Observe(store.Event{Action: store.Create, New: &store.Conditions{}}, func(string) { other = false })
 			return other
 		})
-		go problems.NewLoop(c.store, c.raft, ours, slog.New(slog.DiscardHandler)).Run(t.Context())
+		go problems.NewLoop(c.store, c.raft, nil, ours, slog.New(slog.DiscardHandler)).Run(t.Context())
 		c.restart()
 		c.stays(61*time.Second, "")
 		test(c)
@@ -105,41 +106,9 @@ func (c *cluster) restart() {
 	ctx, stop := context.WithCancel(c.Context())
 	c.stop = stop
 	go Run(ctx, Sources{
-		Dataplane: c, Certificate: c, Manager: true, Peers: c, Links: c,
-		Shortages: func() map[string]recorder.Shortages { return c.get().shortages },
-		Dirs:      func() []string { return []string{"/data"} },
-		Ping:      func(context.Context) error { return c.get().engine },
-		Largest: func(ctx context.Context, _ string) store.Condition {
-			tick.Sleep(ctx, time.Minute)
-			return c.get().largest
-		},
-		Statfs: func(_ string, fs *unix.Statfs_t) error {
-			*fs = unix.Statfs_t{Frsize: 1, Blocks: 252e9, Bavail: c.get().free, Files: 2e6, Ffree: c.get().inodes}
-			return nil
-		},
-		Vitals: func(context.Context, bool) (web.Vitals, error) {
-			m := c.get()
-			return web.Vitals{
-				PID: m.pid, Traffic: []web.Traffic{m.traffic}, Overdue: m.overdue, Faults: m.faults, Taken: m.taken, Limits: m.proxyLimits,
-			}, m.proxy
-		},
-		Limits:  func() []overlimit.Status { return slices.Clone(c.get().limits) },
-		Checkup: func() []report.Finding { return c.get().findings },
-		Lookups: func() (int64, int64) { return c.get().lookups, c.get().failedLookups },
-		View: func() agent.View {
-			return agent.View{Nodes: []protocol.Node{{}}, Networks: []protocol.Network{{Services: []protocol.Service{{ID: "s", Name: "shop"}}}}}
-		},
-		Responses: func() map[ipvs.Key]attempts.Counts { return nil },
-		Traffic: func() ([]*ebpf.Traffic, error) {
-			return []*ebpf.Traffic{{Service: ipvs.Service{Name: "shop", Backends: []ipvs.Backend{{}}}, Outcomes: c.get().outcomes}}, nil
-		},
-		Tables: func() (map[string]conntable.Status, error) {
-			return map[string]conntable.Status{"balancer": c.get().table}, nil
-		},
-		Maps: func() ([]observe.MapFill, error) {
-			return []observe.MapFill{{Part: "overlay", Map: "peers", Entries: c.get().entries, Capacity: 100}}, nil
-		},
-	}, c, c, slog.New(slog.DiscardHandler))
+		Dataplane: c, Kernel: c, Tasks: c, Node: c, Agent: c, Peers: c, Links: c, Proxy: c, Responses: c, Certificate: c,
+		StateDir: "/data", Statfs: c.statfs, Manager: true,
+	}, c, slog.New(slog.DiscardHandler))
 }
 
 func (c *cluster) set(change func(*machine)) {
@@ -159,6 +128,54 @@ func (c *cluster) RenewAt() time.Time                  { return c.get().renewAt 
 func (c *cluster) NotAfter() time.Time                 { return c.RenewAt().Add(time.Hour) }
 func (c *cluster) ProxyIdle() bool                     { return false }
 func (c *cluster) Behind() (map[string]uint64, string) { return c.get().behind, "" }
+
+func (c *cluster) UnconfirmedPorts() (string, error)            { return "", nil }
+func (c *cluster) Limits() []overlimit.Status                   { return slices.Clone(c.get().limits) }
+func (c *cluster) Forwarded() (int64, int64)                    { return c.get().lookups, c.get().failedLookups }
+func (c *cluster) Attempts() map[ipvs.Key]attempts.Counts       { return nil }
+func (c *cluster) Ping(context.Context) error                   { return c.get().engine }
+func (c *cluster) EngineDirs() []string                         { return nil }
+func (c *cluster) Shortages() map[string]recorder.Shortages     { return c.get().shortages }
+func (c *cluster) RefusedWrites() map[string]string             { return nil }
+func (c *cluster) Conditions(context.Context) []store.Condition { return nil }
+func (c *cluster) Checkup() []report.Finding                    { return c.get().findings }
+func (c *cluster) Stamp() string                                { return "" }
+func (c *cluster) ReplacedDirectories() map[string]string       { return nil }
+
+func (c *cluster) Intruders(context.Context) (map[string]agent.Intruder, error) { return nil, nil }
+
+func (c *cluster) Largest(ctx context.Context, _ string) store.Condition {
+	tick.Sleep(ctx, time.Minute)
+	return c.get().largest
+}
+
+func (c *cluster) statfs(_ string, fs *unix.Statfs_t) error {
+	*fs = unix.Statfs_t{Frsize: 1, Blocks: 252e9, Bavail: c.get().free, Files: 2e6, Ffree: c.get().inodes}
+	return nil
+}
+
+func (c *cluster) Vitals(context.Context, bool) (routing.Vitals, error) {
+	m := c.get()
+	return routing.Vitals{
+		PID: m.pid, Traffic: []routing.Traffic{m.traffic}, Overdue: m.overdue, Faults: m.faults, Taken: m.taken, Limits: m.proxyLimits,
+	}, m.proxy
+}
+
+func (c *cluster) View() agent.View {
+	return agent.View{Nodes: []protocol.Node{{}}, Networks: []protocol.Network{{Services: []protocol.Service{{ID: "s", Name: "shop"}}}}}
+}
+
+func (c *cluster) Traffic() ([]*ebpf.Traffic, error) {
+	return []*ebpf.Traffic{{Service: ipvs.Service{Name: "shop", Backends: []ipvs.Backend{{}}}, Outcomes: c.get().outcomes}}, nil
+}
+
+func (c *cluster) ConnectionTables() (map[string]conntable.Status, error) {
+	return map[string]conntable.Status{"balancer": c.get().table}, nil
+}
+
+func (c *cluster) MapFills() ([]observe.MapFill, error) {
+	return []observe.MapFill{{Part: "overlay", Map: "peers", Entries: c.get().entries, Capacity: 100}}, nil
+}
 
 func (c *cluster) Doubted() map[string]bool           { return nil }
 func (c *cluster) GivenUp(string) bool                { return c.get().givenUp }

@@ -11,16 +11,16 @@ import (
 // A search for the largest thing on a disk visits all files, so the pause after it is searchRest times as long, and at least searchPause.
 const searchPause, searchTimeout, searchRest = 30 * time.Second, 10 * time.Minute, 100
 
-// search is the result of Sources.Largest, and when it is outdated.
+// search is the result of Tasks.Largest, and when it is outdated.
 type search struct {
 	largest store.Condition
 	until   time.Time
 }
 
-// lookForLargest adds what takes most of the first disk that is short of space. It searches in the background.
-func (m *monitor) lookForLargest(ctx context.Context) {
+// findLargest adds what takes most of the first disk that is short of space. It searches in the background.
+func (m *monitor) findLargest(ctx context.Context) {
 	i := slices.IndexFunc(m.found, func(c store.Condition) bool { return c.Type == store.DiskLow || c.Type == store.DiskFilling })
-	if i < 0 || m.Largest == nil {
+	if i < 0 {
 		m.search, m.searching = search{}, nil
 		return
 	}
@@ -30,7 +30,7 @@ func (m *monitor) lookForLargest(ctx context.Context) {
 		m.searchers.Go(func() {
 			limited, cancel := context.WithTimeout(ctx, searchTimeout)
 			defer cancel()
-			if largest := m.Largest(limited, dir); ctx.Err() == nil { // otherwise the session has ended, and the next one searches again
+			if largest := m.Tasks.Largest(limited, dir); ctx.Err() == nil { // otherwise the next session searches again
 				last = search{largest, time.Now().Add(max(searchPause, searchRest*time.Since(start)))}
 			}
 			result <- last

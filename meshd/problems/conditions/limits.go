@@ -12,12 +12,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// lookAtLimits finds the limits of the daemon that have taken effect. It must follow lookAtTables.
-func (m *monitor) lookAtLimits() {
-	if m.Limits == nil {
-		return
-	}
-	all := m.Limits()
+// sampleLimits finds the limits of the daemon that have taken effect. It must follow sampleTables.
+func (m *monitor) sampleLimits() {
+	all := m.Kernel.Limits()
 	if slices.ContainsFunc(m.found, func(c store.Condition) bool { return c.Type == store.TableNoMemory }) { // both have the same counter
 		all = slices.DeleteFunc(all, func(s overlimit.Status) bool { return s.Limit == overlimit.SourcePorts })
 	}
@@ -40,7 +37,7 @@ func (m *monitor) hadLimits(ofProxy bool) []store.Condition {
 
 // affected names the service and the client of an event.
 func (m *monitor) affected(e overlimit.Event) string {
-	view := m.View()
+	view := m.Dataplane.View()
 	var names []string
 	if e.Service != "" {
 		names = append(names, "service "+serviceName(view, e.Service))

@@ -27,12 +27,9 @@ type Links interface {
 // maxLinks limits the broken links that a node reports.
 const maxLinks = 8
 
-// lookAtLinks finds the nodes that have not responded at two looks, although the managers hear them. Gossip drops its suspicion after a
+// sampleLinks finds the nodes that have not responded at two looks, although the managers hear them. Gossip drops its suspicion after a
 // while if third nodes vouch for them, so they are asked here until they respond.
-func (m *monitor) lookAtLinks(ctx context.Context) {
-	if m.Peers == nil {
-		return
-	}
+func (m *monitor) sampleLinks(ctx context.Context) {
 	before := m.silent
 	for _, c := range m.had(store.LinkBroken) {
 		if c.Error == "" {
@@ -49,14 +46,11 @@ func (m *monitor) lookAtLinks(ctx context.Context) {
 	}
 }
 
-// lookAtPaths adds the faults that probes have found on the paths to nodes that respond.
-func (m *monitor) lookAtPaths() {
-	if m.Links == nil {
-		return
-	}
+// samplePaths adds the faults that probes have found on the paths to nodes that respond.
+func (m *monitor) samplePaths() {
 	reported := map[string]bool{}
 	for _, c := range m.had(store.LinkBroken) {
-		if f := doctor.DecodeLinkFault(c.Error); m.looks == 0 && f.Kind != "" {
+		if f := doctor.DecodeLinkFault(c.Error); m.samples == 0 && f.Kind != "" {
 			m.Links.Resume(c.Name, f)
 		}
 		reported[c.Name] = true

@@ -6,28 +6,28 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web/attempts"
+	"github.com/meshd/meshd/meshd/routing/attempts"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// The doctor's checks run every checkupLooks, and every recheckLooks while they find something or the Stamp changes.
-const checkupLooks, recheckLooks = 60, 3
+// The doctor's checks run every checkupSamples, and every recheckSamples while they find something or the Stamp changes.
+const checkupSamples, recheckSamples = 60, 3
 
-func (m *monitor) lookWithDoctor() {
-	before, every := m.had(store.MachineFault), checkupLooks
+func (m *monitor) sampleDoctor() {
+	before, every := m.had(store.MachineFault), checkupSamples
 	stamp := m.stamp
-	if m.Stamp != nil && (m.looks+1)%recheckLooks == 0 {
-		stamp = m.Stamp()
+	if (m.samples+1)%recheckSamples == 0 {
+		stamp = m.Node.Stamp()
 	}
 	if len(before) > 0 || stamp != m.stamp {
-		every = recheckLooks
+		every = recheckSamples
 	}
-	if (m.looks+1)%every != 0 {
+	if (m.samples+1)%every != 0 {
 		m.add(before...)
 		return
 	}
 	m.stamp = stamp
-	for _, f := range m.Checkup() {
+	for _, f := range m.Node.Checkup() {
 		switch i := slices.IndexFunc(before, func(c store.Condition) bool { return c.Name == f.Check }); {
 		case f.Level == report.OK:
 		case i >= 0: // its figures may change, and each change would be a write
@@ -45,9 +45,9 @@ type lookups struct {
 	failed   time.Time
 }
 
-func (m *monitor) lookAtLookups() {
+func (m *monitor) sampleLookups() {
 	var now attempts.Counts
-	now.Total, now.Failed = m.Lookups()
+	now.Total, now.Failed = m.Kernel.Forwarded()
 	l, before := &m.lookups, m.had(store.LookupsFail)
 	added := now.Since(l.previous)
 	if l.previous = now; 2*added.Failed > added.Total {
@@ -56,7 +56,8 @@ func (m *monitor) lookAtLookups() {
 	} else if noiseShare*added.Failed < added.Total || time.Since(cmp.Or(l.failed, m.started)) > likelyAfter {
 		l.spell, before = spell{}, nil
 	}
-	if m.add(before...); len(before) == 0 && l.spell.looks >= minLooks && l.spell.failed >= minFailures {
+	m.add(before...)
+	if len(before) == 0 && l.spell.samples >= minSamples && l.spell.failed >= minFailures {
 		m.add(store.Condition{Type: store.LookupsFail, Count: l.spell.failed, Total: l.spell.total})
 	}
 }

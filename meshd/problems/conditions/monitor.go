@@ -17,8 +17,8 @@ import (
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/attempts"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/attempts"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -27,71 +27,93 @@ const (
 	// interval is the time between two looks. The daemon wakes up then anyway; see package tick.
 	interval = 10 * time.Second
 	// An engine that responds is asked at every second look, and maps are counted at every third one at most.
-	engineLooks, mapLooks = 2, 3
-	askTimeout            = 3 * time.Second
+	engineSamples, mapSamples = 2, 3
+	askTimeout                = 3 * time.Second
 	// settleTime is how long meshd and the proxy may take after their start to notice a condition again.
 	settleTime = 30 * time.Second
 )
 
-// Sources are the parts of a node that can have conditions.
+// Sources are the parts of a node that can have conditions. All are required.
 type Sources struct {
-	// Dirs returns the directories whose disks must not become full.
-	Dirs      func() []string
-	Statfs    func(string, *unix.Statfs_t) error
-	Ping      func(context.Context) error // asks the engine
-	Vitals    func(ctx context.Context, all bool) (web.Vitals, error)
-	Maps      func() ([]observe.MapFill, error)
-	Tables    func() (map[string]conntable.Status, error)
-	Dataplane interface {
-		AppliedRevisions() (map[string]uint64, <-chan struct{})
-		Behind() (held map[string]uint64, failure string)
-		ProxyIdle() bool
+	Dataplane Dataplane
+	Kernel    Kernel
+	Tasks     Tasks
+	Node      Node
+	Agent     Agent
+	Peers     Peers
+	Links     Links
+	Proxy     interface {
+		Vitals(ctx context.Context, all bool) (routing.Vitals, error)
+	}
+	// Responses counts the HTTP responses that the load balancer has seen. Attempts returns those since its previous call.
+	Responses interface {
+		Attempts() map[ipvs.Key]attempts.Counts
 	}
 	Certificate interface {
 		RenewAt() time.Time
 		NotAfter() time.Time
 	}
-	// Largest returns what takes most of the disk of a directory, or zero. It is optional.
-	Largest func(ctx context.Context, dir string) store.Condition
-	// API returns why the port for users is closed. It is optional.
-	API func(context.Context) error
-	// Machine returns the conditions of the node's identity, its address and its manager's disk. It is optional.
-	Machine func(context.Context) []store.Condition
-	// Peers says which other nodes respond. It is optional.
-	Peers Peers
-	// Links knows the faults of the paths to them. It is optional.
-	Links Links
-	// Intruders is that of agent.Agent. It is optional.
-	Intruders func(context.Context) (map[string]agent.Intruder, error)
-	// ReplacedDirectories is that of agent.Agent. It is optional.
-	ReplacedDirectories func() map[string]string
-	// UnconfirmedPorts is that of dataplane.Dataplane. It is optional.
-	UnconfirmedPorts func() (string, error)
-	// RefusedWrites has, by the name of a service, a request that its read-only socket has refused lately. It is optional.
-	RefusedWrites func() map[string]string
-	// Traffic is that of the load balancer, and View has the IDs of its services.
-	Traffic func() ([]*ebpf.Traffic, error)
-	View    func() agent.View
-	// Responses returns what the load balancer has counted since the previous call.
-	Responses func() map[ipvs.Key]attempts.Counts
-	// Shortages returns what tasks have lacked since the previous call. It is optional.
-	Shortages func() map[string]recorder.Shortages
-	// Limits returns the limits of the daemon that have taken effect. It is optional.
-	Limits func() []overlimit.Status
-	// Lookups returns the counters of the resolver, and Checkup runs the cheap checks of the doctor.
-	Lookups func() (total, failed int64)
-	Checkup func() []report.Finding
-	// Stamp changes when Checkup should run early. It is optional.
-	Stamp func() string
+	// StateDir and the engine's directories are on the disks that must not become full.
+	StateDir string
+	Statfs   func(string, *unix.Statfs_t) error
 	// Manager is set on managers. Only they report the certificates for HTTPS, which are the same on all nodes.
 	Manager bool
+}
+
+// Dataplane is implemented by dataplane.Dataplane.
+type Dataplane interface {
+	View() agent.View
+	AppliedRevisions() (map[string]uint64, <-chan struct{})
+	Behind() (held map[string]uint64, failure string)
+	ProxyIdle() bool
+	UnconfirmedPorts() (string, error)
+}
+
+// Kernel reads the kernel's tables, and the counters of the load balancer and the resolver.
+type Kernel interface {
+	MapFills() ([]observe.MapFill, error)
+	ConnectionTables() (map[string]conntable.Status, error)
+	// Limits returns the limits of the daemon that have taken effect.
+	Limits() []overlimit.Status
+	Traffic() ([]*ebpf.Traffic, error)
+	// Forwarded returns the number of lookups that went to other name servers.
+	Forwarded() (total, failed int64)
+}
+
+// Tasks is the engine with the node's tasks.
+type Tasks interface {
+	Ping(context.Context) error
+	EngineDirs() []string
+	// Largest returns what takes most of the disk of a directory, or zero.
+	Largest(ctx context.Context, dir string) store.Condition
+	// Shortages returns what tasks have lacked since the previous call.
+	Shortages() map[string]recorder.Shortages
+	// RefusedWrites returns, by the name of a service, a request that its read-only socket has refused lately.
+	RefusedWrites() map[string]string
+}
+
+// Node checks the node and its machine.
+type Node interface {
+	// Conditions returns the conditions of the node's identity, its address, its manager's disk and its features.
+	Conditions(context.Context) []store.Condition
+	// Checkup runs the cheap checks of the doctor. Stamp changes when Checkup should run early.
+	Checkup() []report.Finding
+	Stamp() string
+}
+
+// Agent is implemented by agent.Agent.
+type Agent interface {
+	Manager(context.Context) string
+	AwaitLoss(context.Context)
+	Intruders(context.Context) (map[string]agent.Intruder, error)
+	ReplacedDirectories() map[string]string
 }
 
 // monitor finds the conditions of a node.
 type monitor struct {
 	Sources
 	started time.Time
-	looks   int
+	samples int
 	// before has the conditions of the previous look, and found those of the current one.
 	before, found []store.Condition
 	// inherited has those from before the start that cannot be found again at once.
@@ -115,9 +137,9 @@ type monitor struct {
 	searchers sync.WaitGroup
 }
 
-// look returns the current conditions. The first look continues with those that are stored.
-func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Condition {
-	if m.looks == 0 {
+// sample returns the current conditions. The first sample continues with those that are stored.
+func (m *monitor) sample(ctx context.Context, stored []store.Condition) []store.Condition {
+	if m.samples == 0 {
 		m.started, m.before, m.disks = time.Now(), stored, map[string]*disk{}
 		ofProxy := slices.DeleteFunc(slices.Clone(stored), isBalanced)
 		m.proxy.ways, m.balanced = resumeWays(ofProxy, store.RouteFails), resumeWays(stored, store.ConnectionsFail)
@@ -126,35 +148,32 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 		m.inherited = append(m.had(store.NodeCloned, store.NetworkBehind, store.MapFilling), m.hadLimits(false)...)
 	}
 	m.found = nil
-	m.lookAtAPI(ctx)
-	m.lookAtEngine(ctx)
-	m.lookAtProxy(ctx)
-	m.lookAtConnections()
-	m.lookAtLookups()
-	m.lookAtLinks(ctx)
-	m.lookAtPaths()
-	m.lookAtOldPorts()
-	m.lookAtSockets()
-	m.lookWithDoctor()
-	m.lookAtDisks()
-	m.lookForLargest(ctx)
-	m.lookAtNetworks()
-	m.lookAtMaps()
-	m.lookAtTables()
-	m.lookAtLimits()
-	if m.Machine != nil {
-		m.add(m.Machine(ctx)...)
-	}
-	m.lookAtWriters(ctx)
-	m.lookAtDirectories()
-	m.lookAtTasks()
+	m.add(m.Node.Conditions(ctx)...) // first, because this also opens the port for users, and other steps may block
+	m.sampleEngine(ctx)
+	m.sampleProxy(ctx)
+	m.sampleConnections()
+	m.sampleLookups()
+	m.sampleLinks(ctx)
+	m.samplePaths()
+	m.sampleOldPorts()
+	m.sampleSockets()
+	m.sampleDoctor()
+	m.sampleDisks()
+	m.findLargest(ctx)
+	m.sampleNetworks()
+	m.sampleMaps()
+	m.sampleTables()
+	m.sampleLimits()
+	m.sampleWriters(ctx)
+	m.sampleDirectories()
+	m.sampleTasks()
 	if due, end := m.Certificate.RenewAt(), m.Certificate.NotAfter(); time.Since(due) > end.Sub(due)/2 {
 		m.add(store.Condition{Type: store.RenewalOverdue, Expires: end})
 	}
 	if time.Since(m.started) < settleTime {
 		m.add(m.inherited...)
 	}
-	m.looks++
+	m.samples++
 	m.before = bounded(m.found)
 	return m.before
 }
@@ -171,30 +190,19 @@ func (m *monitor) was(t store.ConditionType, name string) bool {
 	return slices.ContainsFunc(m.before, func(c store.Condition) bool { return c.Type == t && c.Name == name })
 }
 
-func (m *monitor) lookAtAPI(ctx context.Context) {
-	if m.API == nil || !m.Manager {
+func (m *monitor) sampleEngine(ctx context.Context) {
+	if m.samples%engineSamples != 0 && !m.was(store.EngineSilent, "") {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	if err := m.API(ctx); err != nil {
-		m.add(store.Condition{Type: store.APIClosed, Error: err.Error()})
-	}
-}
-
-func (m *monitor) lookAtEngine(ctx context.Context) {
-	if m.looks%engineLooks != 0 && !m.was(store.EngineSilent, "") {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	if m.Ping(ctx) != nil {
+	if m.Tasks.Ping(ctx) != nil {
 		m.add(store.Condition{Type: store.EngineSilent})
 	}
 }
 
-// lookAtNetworks finds the networks that make no progress. One that changes all the time may always be a little behind.
-func (m *monitor) lookAtNetworks() {
+// sampleNetworks finds the networks that make no progress. One that changes all the time may always be a little behind.
+func (m *monitor) sampleNetworks() {
 	behind, failure := m.Dataplane.Behind()
 	var stuck []string
 	for name, held := range behind {
@@ -208,9 +216,9 @@ func (m *monitor) lookAtNetworks() {
 	}
 }
 
-func (m *monitor) lookAtMaps() {
+func (m *monitor) sampleMaps() {
 	const beginPercent, endPercent = 90, 85
-	if m.looks%mapLooks != 0 {
+	if m.samples%mapSamples != 0 {
 		m.add(m.had(store.MapFilling)...)
 		return
 	}
@@ -218,7 +226,7 @@ func (m *monitor) lookAtMaps() {
 	if applied == m.applied && len(m.had(store.MapFilling)) == 0 {
 		return
 	}
-	fills, err := m.Maps()
+	fills, err := m.Kernel.MapFills()
 	if m.applied = applied; err != nil {
 		m.add(m.had(store.MapFilling)...)
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -21,7 +21,7 @@ type proxyState struct {
 	ways     ways
 }
 
-func (m *monitor) lookAtProxy(ctx context.Context) {
+func (m *monitor) sampleProxy(ctx context.Context) {
 	p := &m.proxy
 	if m.Dataplane.ProxyIdle() {
 		*p = proxyState{counting: true}
@@ -31,11 +31,11 @@ func (m *monitor) lookAtProxy(ctx context.Context) {
 	defer cancel()
 	routes, unsettled := p.ways.conditions(), m.had(store.CertificateExpires, store.CertificateMissing, store.CallsFail, store.PortTaken)
 	unsettled = append(unsettled, m.hadLimits(true)...)
-	vitals, err := m.Vitals(ctx, len(routes) > 0)
+	vitals, err := m.Proxy.Vitals(ctx, len(routes) > 0)
 	if err != nil {
 		p.counting = p.counting || errors.Is(err, os.ErrNotExist)
 		m.add(slices.Concat(routes, unsettled)...)
-		if m.looks > 0 || m.was(store.ProxySilent, "") { // at first, it is unknown whether a proxy is needed
+		if m.samples > 0 || m.was(store.ProxySilent, "") { // at first, it is unknown whether a proxy is needed
 			m.add(store.Condition{Type: store.ProxySilent})
 		}
 		return
@@ -63,7 +63,7 @@ func (m *monitor) lookAtProxy(ctx context.Context) {
 }
 
 // update returns the conditions of the routes and the called ports.
-func (p *proxyState) update(v web.Vitals) []store.Condition {
+func (p *proxyState) update(v routing.Vitals) []store.Condition {
 	before := p.ways
 	p.ways = ways{}
 	for _, t := range v.Traffic {
@@ -73,7 +73,7 @@ func (p *proxyState) update(v web.Vitals) []store.Condition {
 		case !p.counting:
 			w.previous = t
 		case v.PID != p.pid || t.Total+t.Unserved < w.previous.Total+w.previous.Unserved:
-			w.previous = web.Traffic{}
+			w.previous = routing.Traffic{}
 		}
 		w.update(store.RouteFails, t)
 	}

@@ -1,7 +1,10 @@
-// Package conditions tells the managers what only a node can know, such as that its disk fills up or that requests fail.
+// Package conditions monitors a node and reports to the managers what only that node can know, such as a full disk or failing requests.
 //
-// A node reports facts, and only when they change. Package judge decides whether they are problems, and writes the texts. A node that
-// restarts continues with the conditions that the managers have stored, so that a restart is no all-clear.
+// [Run] samples the node's [Sources] every ten seconds, and reports the conditions only when they change. [Handler] receives the reports on
+// a manager. A condition is only a fact. The checks on the leader, such as those in package checks, decide whether it is a problem, and
+// write the text for users.
+//
+// A restarted node continues with the conditions that the managers have stored, so a restart does not clear a problem.
 package conditions
 
 import (
@@ -93,22 +96,16 @@ func record(ctx context.Context, s *store.Store, p store.Proposer, node string, 
 	return before, err
 }
 
-// Sessions is the part of agent.Agent that knows the node's manager.
-type Sessions interface {
-	Manager(context.Context) string
-	AwaitLoss(context.Context)
-}
-
 // Run watches the node and reports its conditions until ctx ends.
-func Run(ctx context.Context, from Sources, sessions Sessions, via rpc.Caller, log *slog.Logger) {
+func Run(ctx context.Context, from Sources, via rpc.Caller, log *slog.Logger) {
 	m := &monitor{Sources: from}
 	defer m.searchers.Wait()
 	for ctx.Err() == nil {
-		addr := sessions.Manager(ctx)
+		addr := m.Agent.Manager(ctx)
 		session, end := context.WithCancel(ctx)
 		var reporter sync.WaitGroup
 		reporter.Go(func() { m.report(session, via, addr, log) })
-		sessions.AwaitLoss(ctx)
+		m.Agent.AwaitLoss(ctx)
 		end()
 		reporter.Wait()
 	}
@@ -129,7 +126,7 @@ func (m *monitor) report(ctx context.Context, via rpc.Caller, addr string, log *
 			stored, err = call(request{})
 		}
 		if err == nil {
-			if list := m.look(ctx, stored); !slices.Equal(list, stored) {
+			if list := m.sample(ctx, stored); !slices.Equal(list, stored) {
 				stored = list
 				_, err = call(request{Replace: true, List: list})
 			}

@@ -20,19 +20,16 @@ var lasting = map[store.ConditionType]time.Duration{
 	store.CPUThrottled: 2 * time.Minute, store.ProcessLimit: 2 * time.Minute, store.FileLimit: 2 * time.Minute,
 }
 
-// lookAtTasks finds what the kernel denies to tasks. It reads several files for each, so it skips every other look.
-func (m *monitor) lookAtTasks() {
-	if m.Shortages == nil {
-		return
-	}
-	if m.looks == 0 {
+// sampleTasks finds what the kernel denies to tasks. It reads several files for each, so it skips every other look.
+func (m *monitor) sampleTasks() {
+	if m.samples == 0 {
 		m.shortages = map[shortage]time.Time{}
 		for _, c := range m.had(store.ProcessKilled, store.MountFull) {
 			m.shortages[shortage{Condition: c}] = time.Now().Add(settleTime)
 		}
 	}
-	if m.looks%2 == 0 {
-		now, tasks := time.Now(), m.Shortages()
+	if m.samples%2 == 0 {
+		now, tasks := time.Now(), m.Tasks.Shortages()
 		for id, t := range tasks {
 			for _, c := range conditionsOf(t) {
 				m.shortages[shortage{c, id}] = now

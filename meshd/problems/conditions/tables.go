@@ -10,10 +10,10 @@ import (
 // refusalLasts is how long a table of connections is a problem after it has refused one.
 const refusalLasts = 10 * time.Minute
 
-// lookAtTables finds the tables of connections that refuse clients, or will soon. They refuse the largest ones from 75 percent.
-func (m *monitor) lookAtTables() {
+// sampleTables finds the tables of connections that refuse clients, or will soon. They refuse the largest ones from 75 percent.
+func (m *monitor) sampleTables() {
 	const beginPercent, endPercent = 70, 65
-	tables, err := m.Tables()
+	tables, err := m.Kernel.ConnectionTables()
 	if err != nil {
 		m.add(m.had(store.TableFilling, store.TableFull, store.TableNoMemory)...)
 		return

@@ -6,16 +6,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/attempts"
+	"github.com/meshd/meshd/meshd/routing"
+	"github.com/meshd/meshd/meshd/routing/attempts"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // One rule judges every way into a service: routes, called ports, published ports and virtual IPs.
 
 const (
-	// A way fails after minFailures that are one in clearShare of its attempts, in minLooks. Requests that mostly get errors need one look.
-	minFailures, clearShare, minLooks = 10, 5, 3
+	// A way fails after minFailures that are one in clearShare of its attempts, in minSamples. Requests that mostly get errors need one look.
+	minFailures, clearShare, minSamples = 10, 5, 3
 	// Fewer failures than one in noiseShare do not count.
 	noiseShare = 10
 	// It works again when the failures have stopped for some time: for provenAfter with minSuccesses, for likelyAfter with fewer or with
@@ -34,14 +34,14 @@ type ways map[wayKey]*way
 
 // way follows the attempts on one way into a service.
 type way struct {
-	previous web.Traffic // the counters of the previous look
+	previous routing.Traffic // the counters of the previous look
 	spell    spell
 	// succeeded counts since the failures stopped, and unserved since the way lost its last task.
 	succeeded, unserved int64
 	lastFailure         time.Time
 	blamed              []string         // the tasks at lastFailure, or nil if they are unknown
 	fails               *store.Condition // nil if the way works
-	// patient is set if even requests that mostly get errors need minLooks.
+	// patient is set if even requests that mostly get errors need minSamples.
 	patient bool
 	// connections counts for the load balancer.
 	connections attempts.Counter
@@ -51,7 +51,7 @@ type way struct {
 
 // spell has the attempts since the failures began.
 type spell struct {
-	looks, total, failed, rejected int64
+	samples, total, failed, rejected int64
 	// These fade.
 	anyFailed, others, othersFailed float64
 }
@@ -62,7 +62,7 @@ func (s *spell) add(c attempts.Counts) {
 		s.others, s.othersFailed = fading*s.others+float64(c.Others), fading*s.othersFailed+float64(c.OthersFailed)
 	}
 	s.total, s.failed, s.rejected = s.total+c.Total, s.failed+c.Failed, s.rejected+c.Rejected
-	s.looks += min(c.Failed, 1)
+	s.samples += min(c.Failed, 1)
 }
 
 // odd reports whether the failures are those of one client among several, or of a scanner, which mostly asks for what does not exist.
@@ -101,7 +101,7 @@ func (all ways) conditions() (out []store.Condition) {
 }
 
 // update judges the counters of a look. fails is the type of the condition.
-func (w *way) update(fails store.ConditionType, t web.Traffic) {
+func (w *way) update(fails store.ConditionType, t routing.Traffic) {
 	added, s := t.Since(w.previous.Counts), &w.spell
 	if w.unserved += t.Unserved - w.previous.Unserved; len(t.Tasks) > 0 {
 		w.unserved = 0
@@ -115,7 +115,7 @@ func (w *way) update(fails store.ConditionType, t web.Traffic) {
 	case w.blamed == nil && w.fails != nil && !w.fails.Doubtful:
 		w.blamed = t.Tasks
 	}
-	lasts := s.looks >= minLooks || fails == store.RouteFails && !w.patient && 2*s.failed >= s.total && 2*added.Silent <= added.Failed
+	lasts := s.samples >= minSamples || fails == store.RouteFails && !w.patient && 2*s.failed >= s.total && 2*added.Silent <= added.Failed
 	proven := w.succeeded >= w.needed()
 	quiet := time.Since(w.lastFailure)
 	replaced := t.Problem == "" && !slices.ContainsFunc(t.Tasks, func(id string) bool { return slices.Contains(w.blamed, id) })

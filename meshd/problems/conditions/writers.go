@@ -6,15 +6,15 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// lookAtWriters finds what else can write to the data of tasks. It reads all of /proc, so it skips every other look.
-func (m *monitor) lookAtWriters(ctx context.Context) {
+// sampleWriters finds what else can write to the data of tasks. It reads all of /proc, so it skips every other look.
+func (m *monitor) sampleWriters(ctx context.Context) {
 	before := m.had(store.ForeignWriter, store.SecondServer)
-	if m.Intruders == nil || m.looks%2 != 0 && len(before) == 0 {
+	if m.samples%2 != 0 && len(before) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	found, err := m.Intruders(ctx)
+	found, err := m.Agent.Intruders(ctx)
 	for service, i := range found {
 		c := store.Condition{Type: store.ForeignWriter, Service: service, Name: i.Container, Count: int64(i.PID)}
 		if c.Error = i.Name + " can write to " + i.Data; i.Server != "" {
@@ -27,12 +27,9 @@ func (m *monitor) lookAtWriters(ctx context.Context) {
 	}
 }
 
-// lookAtDirectories finds the tasks whose writes no longer reach the directory of their project.
-func (m *monitor) lookAtDirectories() {
-	if m.ReplacedDirectories == nil {
-		return
-	}
-	for service, path := range m.ReplacedDirectories() {
+// sampleDirectories finds the tasks whose writes no longer reach the directory of their project.
+func (m *monitor) sampleDirectories() {
+	for service, path := range m.Agent.ReplacedDirectories() {
 		m.add(store.Condition{Type: store.DirectoryReplaced, Service: service, Error: path})
 	}
 }

@@ -1,8 +1,9 @@
-// Package identity assigns the names, addresses and keys that nodes report to one node each.
-// Hostnames are not verified, and two machines may have the same one. But services are
-// constrained to hostnames, together with their secrets, and overlay traffic is sent to data
-// addresses. So the first node keeps what it has reported. Another node that reports the same
-// can run tasks, but is not treated as the first one.
+// Package identity ensures that each hostname, address and key that nodes report belongs to only one node. It also
+// checks the container IDs that nodes report.
+//
+// Managers cannot verify a hostname, and two machines may have the same one. But placement constraints send services
+// and their secrets to hostnames, and nodes send overlay traffic to data addresses. So the first node that reports a
+// value keeps it. Another node that reports the same value can run tasks, but is not treated as the first node.
 package identity
 
 import (
@@ -18,8 +19,8 @@ import (
 	"github.com/meshd/meshd/overlay/wellknown"
 )
 
-// Claim contains what a node reports about itself.
-type Claim struct {
+// Report contains what a node reports about itself.
+type Report struct {
 	Hostname string
 	DataAddr netip.Addr
 	Keys     []store.EncryptionKey
@@ -68,7 +69,7 @@ func sameAddr(a, b netip.Addr) bool { return a.Unmap().WithZone("") == b.Unmap()
 
 // Decide checks the claim of a node. nodes are all nodes of the cluster, and self is the node
 // as it is stored.
-func Decide(nodes []*store.Node, self *store.Node, c Claim) Decision {
+func Decide(nodes []*store.Node, self *store.Node, c Report) Decision {
 	d := Decision{Hostname: c.Hostname, DataAddr: self.DataAddr}
 	var conflicts []string
 	if o := nameHolder(nodes, self, c); o != nil {
@@ -106,7 +107,7 @@ func Decide(nodes []*store.Node, self *store.Node, c Claim) Decision {
 // nameHolder returns the node that already has the claimed hostname, or nil. The same machine may
 // claim it again with a new node ID. But a container there connects from the same address, so the
 // former node must not be up and have confirmed the address.
-func nameHolder(nodes []*store.Node, self *store.Node, c Claim) *store.Node {
+func nameHolder(nodes []*store.Node, self *store.Node, c Report) *store.Node {
 	if c.Hostname == "" || !c.Joining && self.Description.Hostname == c.Hostname {
 		return nil // the node already had the name, possibly together with others
 	}
@@ -121,7 +122,7 @@ func nameHolder(nodes []*store.Node, self *store.Node, c Claim) *store.Node {
 
 // usedElsewhere reports whether a node behind another router has the claimed data address, or has had it. The node keeps its
 // substitute, since connections depend on it.
-func usedElsewhere(nodes []*store.Node, self *store.Node, c Claim) bool {
+func usedElsewhere(nodes []*store.Node, self *store.Node, c Report) bool {
 	return wellknown.IsInside(self.DataAddr) || self.DataAddr != c.DataAddr && find(nodes, self, func(o *store.Node) bool {
 		return sameAddr(o.DataAddr, c.DataAddr) && (o.Source != c.From || !down(o))
 	}) != nil
@@ -141,7 +142,7 @@ func insideHolder(nodes []*store.Node, self *store.Node) *store.Node {
 // A node that connects from the address gets it from one that only stated it. But containers on a
 // machine, and machines behind the same NAT, connect from the same address. So they do not get it
 // from a node that is up and has connected from there itself (store.Node.AddrConfirmed).
-func addrHolder(nodes []*store.Node, self *store.Node, c Claim) (holder *store.Node, displaced []*store.Node) {
+func addrHolder(nodes []*store.Node, self *store.Node, c Report) (holder *store.Node, displaced []*store.Node) {
 	own := !c.Joining && self.DataAddr == c.DataAddr || sameAddr(c.From, c.DataAddr)
 	for _, o := range nodes {
 		if o.ID == self.ID || !sameAddr(o.DataAddr, c.DataAddr) || down(o) {
@@ -157,7 +158,7 @@ func addrHolder(nodes []*store.Node, self *store.Node, c Claim) (holder *store.N
 
 // confirms reports whether a claim confirms the data address of a node. If a node that is down had
 // confirmed the same address, it gets it back when it returns.
-func confirms(nodes []*store.Node, self *store.Node, c Claim) bool {
+func confirms(nodes []*store.Node, self *store.Node, c Report) bool {
 	return sameAddr(c.From, c.DataAddr) && find(nodes, self, func(o *store.Node) bool {
 		return o.AddrConfirmed && sameAddr(o.DataAddr, c.DataAddr)
 	}) == nil
@@ -166,7 +167,7 @@ func confirms(nodes []*store.Node, self *store.Node, c Claim) bool {
 // keyHolder returns another node that has a key, or nil. A node that is down keeps its keys,
 // which all others know, unless the claim seems to come from the same machine with a new node
 // ID. That also claims the data address, and loses both if the other node returns.
-func keyHolder(nodes []*store.Node, self *store.Node, c Claim, k store.EncryptionKey, displaced []*store.Node) *store.Node {
+func keyHolder(nodes []*store.Node, self *store.Node, c Report, k store.EncryptionKey, displaced []*store.Node) *store.Node {
 	return find(nodes, self, func(o *store.Node) bool {
 		back := down(o) && (!c.From.IsValid() || sameAddr(o.DataAddr, c.From) && sameAddr(o.DataAddr, c.DataAddr))
 		losesKeys := slices.Contains(displaced, o) && !o.NAT.Hidden() // see Displace
@@ -188,7 +189,7 @@ func down(n *store.Node) bool { return n.Status.State == swarm.NodeStateDown }
 
 // Join decides on the claims of a joining node and updates the node.
 func Join(nodes []*store.Node, n *store.Node) {
-	claim := Claim{Hostname: n.Description.Hostname, DataAddr: n.DataAddr, Joining: true}
+	claim := Report{Hostname: n.Description.Hostname, DataAddr: n.DataAddr, Joining: true}
 	n.DataAddr = netip.Addr{}
 	d := Decide(nodes, n, claim)
 	n.Description.Hostname, n.DataAddr = d.Hostname, d.DataAddr
@@ -213,7 +214,7 @@ func Displace(n *store.Node, by string) *store.Node {
 // the two nodes finds the earlier one. The node gives up its hostname or data address if
 // another node has it. The transaction conflicts if the other node gives it up at the same
 // time, so one of them always keeps it.
-func Settle(tx *store.Tx, id string, c Claim) {
+func Settle(tx *store.Tx, id string, c Report) {
 	n := tx.Node(id)
 	if n == nil || n.HostnameTaken() {
 		return

@@ -28,21 +28,21 @@ func TestHostnames(t *testing.T) {
 	nodes := []*store.Node{db, dead, host, self, twin1, twin2}
 	for name, c := range map[string]struct {
 		self  *store.Node
-		claim Claim
+		claim Report
 		taken bool
 	}{
-		"its own":                             {self, Claim{Hostname: "w1"}, false},
-		"a new name":                          {self, Claim{Hostname: "w2"}, false},
-		"another node's":                      {self, Claim{Hostname: "db1"}, true},
-		"in upper case":                       {self, Claim{Hostname: "DB1"}, true},
-		"a dead node's":                       {self, Claim{Hostname: "old1"}, true},
-		"joins with the name of a dead node":  {self, Claim{Hostname: "old1", Joining: true}, false},
-		"joins with the name of another node": {self, Claim{Hostname: "db1", Joining: true}, true},
-		"left and joined at once":             {self, Claim{Hostname: "db1", From: netip.MustParseAddr("192.0.2.1")}, false},
-		"from a container on another node":    {self, Claim{Hostname: "host1", From: netip.MustParseAddr("192.0.2.5")}, true},
-		"connects from its own address":       {self, Claim{Hostname: "db1", From: netip.MustParseAddr("192.0.2.9")}, true},
-		"shared with another before":          {twin1, Claim{Hostname: "twin"}, false},
-		"shared with another before2":         {twin2, Claim{Hostname: "twin"}, false},
+		"its own":                             {self, Report{Hostname: "w1"}, false},
+		"a new name":                          {self, Report{Hostname: "w2"}, false},
+		"another node's":                      {self, Report{Hostname: "db1"}, true},
+		"in upper case":                       {self, Report{Hostname: "DB1"}, true},
+		"a dead node's":                       {self, Report{Hostname: "old1"}, true},
+		"joins with the name of a dead node":  {self, Report{Hostname: "old1", Joining: true}, false},
+		"joins with the name of another node": {self, Report{Hostname: "db1", Joining: true}, true},
+		"left and joined at once":             {self, Report{Hostname: "db1", From: netip.MustParseAddr("192.0.2.1")}, false},
+		"from a container on another node":    {self, Report{Hostname: "host1", From: netip.MustParseAddr("192.0.2.5")}, true},
+		"connects from its own address":       {self, Report{Hostname: "db1", From: netip.MustParseAddr("192.0.2.9")}, true},
+		"shared with another before":          {twin1, Report{Hostname: "twin"}, false},
+		"shared with another before2":         {twin2, Report{Hostname: "twin"}, false},
 	} {
 		d := Decide(nodes, c.self, c.claim)
 		n := &store.Node{}
@@ -60,32 +60,32 @@ func TestDataAddresses(t *testing.T) {
 	six, local := node("six", "six", "2001:db8::6", swarm.NodeStateReady), node("local", "local", "fe80::7%eth0", swarm.NodeStateReady)
 	nodes := []*store.Node{db, dead, self, six, local}
 	for name, c := range map[string]struct {
-		claim     Claim
+		claim     Report
 		want      string
 		displaced int
 	}{
-		"its own":                      {Claim{DataAddr: at("192.0.2.9")}, "192.0.2.9", 0},
-		"moved":                        {Claim{DataAddr: at("192.0.2.10")}, "192.0.2.10", 0},
-		"another node's":               {Claim{DataAddr: at("192.0.2.1")}, "192.0.2.9", 0},
-		"another node's, mapped":       {Claim{DataAddr: at("::ffff:192.0.2.1")}, "192.0.2.9", 0},
-		"another node's, with a zone":  {Claim{DataAddr: at("2001:db8::6%eth0")}, "192.0.2.9", 0},
-		"another node's, local":        {Claim{DataAddr: at("fe80::7%eth1")}, "192.0.2.9", 0},
-		"another node's, from its own": {Claim{DataAddr: at("192.0.2.1"), From: at("192.0.2.9")}, "192.0.2.9", 0},
-		"moved to where another was":   {Claim{DataAddr: at("192.0.2.1"), From: at("192.0.2.1")}, "192.0.2.1", 1},
-		"a dead node's":                {Claim{DataAddr: at("192.0.2.2")}, "192.0.2.2", 0},
+		"its own":                      {Report{DataAddr: at("192.0.2.9")}, "192.0.2.9", 0},
+		"moved":                        {Report{DataAddr: at("192.0.2.10")}, "192.0.2.10", 0},
+		"another node's":               {Report{DataAddr: at("192.0.2.1")}, "192.0.2.9", 0},
+		"another node's, mapped":       {Report{DataAddr: at("::ffff:192.0.2.1")}, "192.0.2.9", 0},
+		"another node's, with a zone":  {Report{DataAddr: at("2001:db8::6%eth0")}, "192.0.2.9", 0},
+		"another node's, local":        {Report{DataAddr: at("fe80::7%eth1")}, "192.0.2.9", 0},
+		"another node's, from its own": {Report{DataAddr: at("192.0.2.1"), From: at("192.0.2.9")}, "192.0.2.9", 0},
+		"moved to where another was":   {Report{DataAddr: at("192.0.2.1"), From: at("192.0.2.1")}, "192.0.2.1", 1},
+		"a dead node's":                {Report{DataAddr: at("192.0.2.2")}, "192.0.2.2", 0},
 	} {
 		d := Decide(nodes, self, c.claim)
 		if d.DataAddr != at(c.want) || len(d.Displaced) != c.displaced || (d.Conflict != "") != (d.DataAddr != c.claim.DataAddr) {
 			t.Errorf("%s: %+v", name, d)
 		}
 	}
-	if d := Decide(nodes, self, Claim{Keys: append(self.Keys, db.Keys...)}); len(d.Keys) != 1 || !strings.Contains(d.Conflict, "node db") {
+	if d := Decide(nodes, self, Report{Keys: append(self.Keys, db.Keys...)}); len(d.Keys) != 1 || !strings.Contains(d.Conflict, "node db") {
 		t.Errorf("another node's key: %+v", d)
 	}
-	if d := Decide(nodes, self, Claim{Keys: dead.Keys, From: at("192.0.2.9")}); len(d.Keys) != 0 {
+	if d := Decide(nodes, self, Report{Keys: dead.Keys, From: at("192.0.2.9")}); len(d.Keys) != 0 {
 		t.Errorf("the key of a node that is down: %+v", d)
 	}
-	if d := Decide(nodes, self, Claim{Keys: dead.Keys, From: dead.DataAddr, DataAddr: dead.DataAddr}); len(d.Keys) != 1 {
+	if d := Decide(nodes, self, Report{Keys: dead.Keys, From: dead.DataAddr, DataAddr: dead.DataAddr}); len(d.Keys) != 1 {
 		t.Errorf("the same machine with another node ID: %+v", d)
 	}
 
@@ -95,7 +95,7 @@ func TestDataAddresses(t *testing.T) {
 	}
 	// After a reboot, a node gets its address back, even if another node had it in the meantime.
 	other := node("other", "w2", "192.0.2.2", swarm.NodeStateReady)
-	if d := Decide(append(nodes, other), dead, Claim{DataAddr: dead.DataAddr}); d.DataAddr != dead.DataAddr || len(d.Displaced) != 1 {
+	if d := Decide(append(nodes, other), dead, Report{DataAddr: dead.DataAddr}); d.DataAddr != dead.DataAddr || len(d.Displaced) != 1 {
 		t.Errorf("after a reboot: %+v", d)
 	}
 }
@@ -104,10 +104,10 @@ func TestDataAddresses(t *testing.T) {
 // cut its node off.
 func TestNodesFromTheSameAddress(t *testing.T) {
 	addr := netip.MustParseAddr("192.0.2.1")
-	here := Claim{DataAddr: addr, From: addr}
+	here := Report{DataAddr: addr, From: addr}
 	a, b := node("a", "a", "192.0.2.8", swarm.NodeStateReady), node("b", "b", "192.0.2.9", swarm.NodeStateReady)
 	nodes := []*store.Node{a, b}
-	describe := func(n *store.Node, c Claim) Decision {
+	describe := func(n *store.Node, c Report) Decision {
 		d := Decide(nodes, n, c)
 		n.DataAddr, n.AddrConfirmed = d.DataAddr, d.Confirmed
 		for _, o := range d.Displaced {
@@ -136,10 +136,11 @@ func TestNodesFromTheSameAddress(t *testing.T) {
 
 	// Two machines that have exchanged their addresses.
 	other := netip.MustParseAddr("192.0.2.2")
-	describe(b, Claim{DataAddr: other, From: other})
-	describe(a, Claim{DataAddr: other, From: other})
+	describe(b, Report{DataAddr: other, From: other})
+	describe(a, Report{DataAddr: other, From: other})
 	describe(b, here)
-	if describe(a, Claim{DataAddr: other, From: other}); a.DataAddr != other || b.DataAddr != addr {
+	describe(a, Report{DataAddr: other, From: other})
+	if a.DataAddr != other || b.DataAddr != addr {
 		t.Errorf("after the exchange, a is at %s and b at %s", a.DataAddr, b.DataAddr)
 	}
 }
@@ -148,16 +149,16 @@ func TestNodesFromTheSameAddress(t *testing.T) {
 func TestKeysOfNodesFromTheSameAddress(t *testing.T) {
 	a, b := node("a", "a", "192.0.2.1", swarm.NodeStateDown), node("b", "b", "192.0.2.9", swarm.NodeStateReady)
 	nodes, addr, keys := []*store.Node{a, b}, a.DataAddr, a.Keys
-	if d := Decide(nodes, b, Claim{DataAddr: b.DataAddr, From: addr, Keys: keys}); len(d.Keys) > 0 {
+	if d := Decide(nodes, b, Report{DataAddr: b.DataAddr, From: addr, Keys: keys}); len(d.Keys) > 0 {
 		t.Error("a node with another data address got the key of a node that is down")
 	}
-	d := Decide(nodes, b, Claim{DataAddr: addr, From: addr, Keys: keys})
+	d := Decide(nodes, b, Report{DataAddr: addr, From: addr, Keys: keys})
 	if b.DataAddr, b.Keys = d.DataAddr, d.Keys; len(d.Keys) != 1 {
 		t.Fatal("the same machine did not get its key:", d.Conflict)
 	}
 	a.Status.State = swarm.NodeStateReady
 	for range 2 { // in this session, and in the next one
-		d := Decide(nodes, a, Claim{DataAddr: addr, From: addr, Keys: keys})
+		d := Decide(nodes, a, Report{DataAddr: addr, From: addr, Keys: keys})
 		if a.Keys = d.Keys; len(d.Keys) != 1 {
 			t.Fatal("the node that is back did not get its key:", d.Conflict)
 		}
@@ -187,7 +188,7 @@ func TestSettle(t *testing.T) {
 		s, p := storetest.New()
 		settle := func(id string, p store.Proposer) {
 			storetest.Do(t, s, p, func(tx *store.Tx) {
-				Settle(tx, id, Claim{Hostname: "web", DataAddr: netip.MustParseAddr("192.0.2.1"), Joining: true})
+				Settle(tx, id, Report{Hostname: "web", DataAddr: netip.MustParseAddr("192.0.2.1"), Joining: true})
 			})
 		}
 		storetest.Create(t, s, p, node("a", "web", "192.0.2.1", swarm.NodeStateUnknown))
@@ -221,7 +222,7 @@ func TestSettle(t *testing.T) {
 func TestKeyOfNodeBehindNATCannotBeTaken(t *testing.T) {
 	home, thief := node("home", "home", "192.168.1.10", swarm.NodeStateReady), node("thief", "thief", "192.0.2.9", swarm.NodeStateReady)
 	home.NAT = protocol.NATOutbound
-	if d := Decide([]*store.Node{home, thief}, thief, Claim{DataAddr: home.DataAddr, Keys: home.Keys}); len(d.Keys) > 0 {
+	if d := Decide([]*store.Node{home, thief}, thief, Report{DataAddr: home.DataAddr, Keys: home.Keys}); len(d.Keys) > 0 {
 		t.Errorf("two nodes have the same key: %+v", d)
 	}
 }

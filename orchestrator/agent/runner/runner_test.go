@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -327,7 +328,7 @@ func (f *fixture) testEngineRestart(t *testing.T) {
 	if got := <-livesDone; got.err != nil || got.exit.Code != 0 {
 		t.Fatalf("after the restart: %+v", got)
 	}
-	if err := f.RemoveAll(f.ctx); err != nil {
+	if err := f.RemoveAll(f.ctx, func(context.Context) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if list, err := f.List(f.ctx); err != nil || len(list) != 0 {

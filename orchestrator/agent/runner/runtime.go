@@ -2,7 +2,7 @@
 //
 // Each task becomes one container. This package creates, starts, watches and stops it. Runtime connects the packages that do the rest:
 //
-//   - engine: the connection, and the classes of its errors
+//   - engine: the connection to the engine, and the classification of its errors
 //   - containerspec: the options of a task's container
 //   - pull: images
 //   - networks: the engine's networks, and other containers on them
@@ -11,11 +11,10 @@
 //   - nodeinfo: the node's description, its disks and its user IDs
 //   - netns: the sockets in a container
 //   - helper: containers that are not tasks
-//   - takeover: projects that come from Docker Compose
 //
-// The state of containers comes from one event stream (events.go), without polling. Each container that someone waits for has a watch.
-// After an interruption of the stream, all watches inspect their containers, so that no change is lost when the engine restarts.
-// watch.mu may be taken under hub.mu.
+// The state of containers comes from one event stream (events.go), without polling. A caller that waits for a container
+// opens a watch on it. After an interruption of the stream, all watches inspect their containers, so that no change is
+// lost when the engine restarts. watch.mu may be taken while hub.mu is held.
 package runner
 
 import (
@@ -25,10 +24,8 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
@@ -41,13 +38,12 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/nodeinfo"
 	"github.com/meshd/meshd/orchestrator/agent/runner/pull"
 	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
-	"github.com/meshd/meshd/orchestrator/agent/runner/takeover"
 	"github.com/meshd/meshd/orchestrator/agent/runner/taskfiles"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/logs/kept"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	volumeskept "github.com/meshd/meshd/orchestrator/volumes/kept"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -115,10 +111,11 @@ type Runtime struct {
 	*nodeinfo.Describer
 	*networks.Manager
 	*storage.Store
-	Engine   *engine.Client
-	Puller   *pull.Puller
-	Helpers  *helper.Launcher
-	Projects *takeover.Host
+	Engine  *engine.Client
+	Puller  *pull.Puller
+	Helpers *helper.Launcher
+	// Pruned gets a value when a container with label.Reserved, or the volume of a directory, may have been removed.
+	Pruned engine.Signal
 
 	// These get a value when the result of Describe, Attached or Volumes may have changed.
 	description, attachments, volumes engine.Signal
@@ -157,10 +154,7 @@ func New(cfg Config) (*Runtime, error) {
 	}
 	r.keeper = &helper.Keeper{Launcher: r.Helpers, Command: cfg.Holder, Log: log}
 	r.Store.Keeper, r.ProcessDir = r.keeper, cmp.Or(cfg.MemoryDir, cfg.TaskDir)+"-processes"
-	r.Projects = &takeover.Host{
-		Engine: e, Storage: r.Store, Helpers: r.Helpers, Puller: r.Puller, Dir: cfg.TaskDir + "-projects",
-		Stopped: make(engine.Signal, 1), Log: log,
-	}
+	r.Pruned = make(engine.Signal, 1)
 	r.Kept = kept.New(cfg.LogDir, logEngine{r.Runner}, log)
 	r.BeforeRemove = func(ctx context.Context, id string, labels map[string]string) {
 		r.Kept.Keep(keptContainer(id, labels))(ctx)
@@ -181,7 +175,6 @@ func (r *Runtime) Run(ctx context.Context) error {
 	g.Go(func() error { return r.followEvents(ctx) })
 	g.Go(func() error { return r.followChanges(ctx) })
 	g.Go(func() error { return r.FollowMachine(ctx) })
-	g.Go(func() error { return r.Projects.Run(ctx) })
 	g.Go(func() error {
 		if err := r.replaceHelpers(ctx); err != nil {
 			r.log.Debug("cannot remove helpers of an earlier process", "error", err)
@@ -198,12 +191,13 @@ func (r *Runtime) Close() error {
 }
 
 // RemoveAll removes the containers and logs of all tasks, disconnects other containers from the
-// cluster's networks and removes these networks, because the node leaves its cluster.
-func (r *Runtime) RemoveAll(ctx context.Context) error {
-	return r.Kept.Erase(func() error { return r.removeAll(ctx) })
+// cluster's networks and removes these networks, because the node leaves its cluster. It calls last
+// at the end, unless the engine does not respond.
+func (r *Runtime) RemoveAll(ctx context.Context, last func(context.Context) error) error {
+	return r.Kept.Erase(func() error { return r.removeAll(ctx, last) })
 }
 
-func (r *Runtime) removeAll(ctx context.Context) error {
+func (r *Runtime) removeAll(ctx context.Context, last func(context.Context) error) error {
 	list, err := r.List(ctx)
 	if err != nil {
 		return err
@@ -213,25 +207,11 @@ func (r *Runtime) removeAll(ctx context.Context) error {
 	for _, c := range list {
 		g.Go(func() error { return r.Remove(ctx, c.ID) })
 	}
-	return errors.Join(g.Wait(), r.networks.RemoveNetworks(ctx), r.Projects.Leave(ctx))
-}
-
-// reserveNames creates the placeholders of projects again. A prune that is under way may take their image, too.
-func (r *Runtime) reserveNames(ctx context.Context) {
-	err := r.Projects.Reserve(ctx)
-	pause := tick.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}
-	for attempt := 0; err != nil && attempt < 5 && tick.Sleep(ctx, pause.Next()); attempt++ {
-		err = r.Projects.Reserve(ctx)
-	}
-	if err != nil && ctx.Err() == nil && !errdefs.IsUnavailable(engine.Classify(err)) {
-		r.log.Warn("cannot keep Docker Compose from starting a project", "error", err)
-	}
+	return errors.Join(g.Wait(), r.networks.RemoveNetworks(ctx), last(ctx))
 }
 
 // followChanges signals when the result of Attached, Volumes or Describe may have changed.
 func (r *Runtime) followChanges(ctx context.Context) error {
-	var reserving sync.WaitGroup
-	defer reserving.Wait()
 	for ctx.Err() == nil {
 		stream := r.engine.API().Events(ctx, client.EventsListOptions{
 			Since: strconv.FormatInt(time.Now().Add(-time.Second).Unix(), 10),
@@ -243,21 +223,21 @@ func (r *Runtime) followChanges(ctx context.Context) error {
 		r.attachments.Notify()
 		r.volumes.Notify()
 		r.description.Notify()
-		reserving.Go(func() { r.reserveNames(ctx) })
+		r.Pruned.Notify()
 		for open := true; open; {
 			select {
 			case m := <-stream.Messages:
 				switch {
 				case m.Action == events.ActionDestroy && m.Actor.Attributes[label.Reserved] != "":
-					reserving.Go(func() { r.reserveNames(ctx) })
+					r.Pruned.Notify()
 				case m.Type == events.PluginEventType:
 					r.description.Notify()
 				case m.Type == events.VolumeEventType:
 					if !volumes.Anonymous(m.Actor.ID) {
 						r.volumes.Notify()
 					}
-					if m.Action == events.ActionDestroy && strings.Contains(m.Actor.ID, project.DirectoryPrefix) {
-						reserving.Go(func() { r.reserveNames(ctx) })
+					if m.Action == events.ActionDestroy && strings.Contains(m.Actor.ID, volumeskept.DirectoryPrefix) {
+						r.Pruned.Notify()
 					}
 				case m.Action != events.ActionCreate && !r.isTaskEvent(m):
 					r.attachments.Notify()

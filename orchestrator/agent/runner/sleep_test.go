@@ -179,7 +179,7 @@ func (r *sleepRig) postgres() {
 
 func (r *sleepRig) prune() {
 	local, api := runnertest.LocalTask("", runnertest.LocalNetwork("naps", "")), r.engine.api
-	r.task.Local, r.task.Task.Spec.Networks, r.task.WayOut = local.Local, local.Task.Spec.Networks, true
+	r.task.Local, r.task.Task.Spec.Networks, r.task.HasGateway = local.Local, local.Task.Spec.Networks, true
 	r.Cleanup(func() { r.ok(api.NetworkPrune(r.ctx, client.NetworkPruneOptions{})) })
 	r.spec().Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: "precious", Target: "/data"}}
 	r.reach(swarm.TaskStateReady)

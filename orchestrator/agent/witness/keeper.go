@@ -43,8 +43,8 @@ type orders struct {
 	Path, Token string
 }
 
-// Keeper is the daemon's side.
-type Keeper struct {
+// Supervisor is the daemon's side.
+type Supervisor struct {
 	// Path is that of the file that names the current witness.
 	Path string
 	// Engine is the path of the engine's socket.
@@ -61,7 +61,7 @@ type waiting struct {
 }
 
 // Run ends the former witness, and keeps one waiting with the current result of node. When ctx ends, that one begins to report.
-func (k *Keeper) Run(ctx context.Context, node func() Node) {
+func (k *Supervisor) Run(ctx context.Context, node func() Node) {
 	var w *waiting
 	for failing := false; ; {
 		if n := node(); w == nil || !reflect.DeepEqual(w.node, n) || !w.holdBack() {
@@ -84,7 +84,7 @@ func (k *Keeper) Run(ctx context.Context, node func() Node) {
 }
 
 // Dismiss ends the witness of a node that has left its cluster. Run must have returned. k may be nil.
-func (k *Keeper) Dismiss() error {
+func (k *Supervisor) Dismiss() error {
 	if k == nil {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (k *Keeper) Dismiss() error {
 	return nil
 }
 
-func (k *Keeper) start(n Node) (*waiting, error) {
+func (k *Supervisor) start(n Node) (*waiting, error) {
 	cmd, err := proc.Standby(processName, Command)
 	if err != nil {
 		return nil, err

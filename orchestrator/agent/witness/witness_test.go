@@ -73,7 +73,7 @@ func TestReportsOnlyLastingFailures(t *testing.T) {
 }
 
 func TestLaterDaemonEndsTheWitness(t *testing.T) {
-	k := &Keeper{Path: filepath.Join(t.TempDir(), "witness"), Logger: slog.New(slog.DiscardHandler)}
+	k := &Supervisor{Path: filepath.Join(t.TempDir(), "witness"), Logger: slog.New(slog.DiscardHandler)}
 	current := func() orders {
 		w, err := k.start(Node{})
 		if err != nil {

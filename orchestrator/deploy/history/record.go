@@ -1,10 +1,12 @@
-// Package history records the deploys of stacks, and returns a stack to an earlier one.
+// Package history records the deploys of stacks, and rolls a stack back to an earlier deploy.
 //
-// A deploy is open while a client sends the stack. When it closes, it records what the stack is at that moment. The specs are objects
-// of their own, which deploys share, so a stack may be larger than an entry of the log.
+// [Book.Open] begins a deploy, which stays open while a client sends the stack. [Book.Close] records the state of the
+// stack at that moment. The specs are stored as separate objects that deploys share, so a stack may be larger than a
+// raft log entry. On the leader, [Loop] stores the result of each deploy.
 //
-// A docker client that is killed between two services looks as if it had finished, so the others get the new secrets and configs with their
-// old images. Changes of single objects, such as scaling, add no deploy: the next one records them as its Drift.
+// If a docker client is killed between two services, its deploy looks complete. The remaining services then get the new
+// secrets and configs with their old images. A change of a single object, such as scaling a service, adds no deploy.
+// The next deploy records it as drift ([Drift]).
 package history
 
 import (

@@ -1,7 +1,8 @@
-// Package result decides whether changed services run as requested.
+// Package result decides whether the rollout of a changed service has succeeded, has failed or is still in progress. A
+// [Watch] follows one service, and updates its result with each [Observation].
 //
-// The leader stores the result for each deploy of a stack (package history). meshctl applies the same pure functions to what the API shows,
-// for its progress and for single services.
+// The leader stores the result for each deploy of a stack (package history). meshctl applies the same pure functions to
+// the API's responses, to show progress and to wait for single services.
 package result
 
 import "github.com/meshd/meshd/orchestrator/tasklife/reasons"

@@ -1,8 +1,11 @@
-// Package rotation brings new data of secrets and configs to the services that use them, and removes the versions that nothing needs.
+// Package rotation updates the services that use a secret or config when its data changes. It also removes unused
+// versions of the data.
 //
-// The store keeps the versions, and package deploy records them in task templates. New data is therefore an ordinary update of a service.
+// The store keeps the versions, and package deploy records them in task templates. A rotation is therefore an ordinary
+// service update.
 //
-// New data does not run a job or a service with mesh.once again. The HTTP proxy always uses the current version of a secret.
+// A rotation does not rerun a job or a service with the label mesh.once. The HTTP proxy always uses the current version
+// of a secret.
 package rotation
 
 import (

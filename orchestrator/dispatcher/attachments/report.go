@@ -174,7 +174,7 @@ func reportedAttachment(v *store.View, old *store.Task, node string, c protocol.
 	next := *old
 	next.Name, next.Spec.NetworkAttachmentSpec = c.Name, &swarm.NetworkAttachmentSpec{ContainerID: c.ContainerID}
 	next.Spec.Networks, next.NetworksAttachments, next.Beside = nil, nil, c.Beside
-	next.WayOut = c.WayOut
+	next.HasGateway = c.HasGateway
 	wanted := slices.Clone(old.Wanted)
 	keep := func(network string) bool {
 		reason, reported := rejected[network]

@@ -1,6 +1,9 @@
-// Package attachments stores the containers that users start by hand on networks of the swarm. Each is a task without a service. A node
-// requests one before it creates the container (request.go), and then reports all that it has (report.go). Nodes are not trusted, so
-// both are checked against limits (bounds.go, quota.go). The dispatcher serves the calls and commits the transactions.
+// Package attachments records the standalone containers that users connect to cluster networks. The store represents
+// each such attachment as a task without a service.
+//
+// A node requests an attachment before it creates the container ([Request]), and later reports all its attachments
+// ([ApplyReport]). Nodes are not trusted, so requests and reports are checked against limits (bounds.go, quota.go). The
+// dispatcher serves the calls and commits the transactions.
 package attachments
 
 import (

@@ -1,5 +1,6 @@
-// Package changelog lets thousands of sessions follow the same state. A Log lists what has changed since the position of a session. Each
-// Delta is collected and encoded once, for all sessions that were sent the same state before.
+// Package changelog lets thousands of sessions follow the same state at a low cost. A [Log] lists the keys that have
+// changed since a session's position. Each [Delta] is collected and encoded once, and is shared by all sessions that
+// were at the same position.
 package changelog
 
 import "container/list"

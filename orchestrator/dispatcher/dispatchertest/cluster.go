@@ -1,4 +1,4 @@
-// Package dispatchertest has the store of a small cluster, for the tests of the dispatcher and of the packages below it.
+// Package dispatchertest provides the store of a small cluster for the tests of package dispatcher and its subpackages.
 package dispatchertest
 
 import (

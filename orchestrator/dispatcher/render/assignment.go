@@ -1,5 +1,6 @@
-// Package render turns stored objects into what nodes are sent: assignments, networks, services, endpoints and other nodes. Its functions are
-// pure. The dispatcher decides when to call them, and which node gets the result.
+// Package render converts stored objects into the assignments, networks, services, endpoints and node lists that
+// managers send to nodes. Its functions are pure. The dispatcher decides when to call them, and which node gets the
+// result.
 package render
 
 import (
@@ -19,7 +20,9 @@ import (
 // started gets its secrets and configs, too, because the node creates the container again if it is
 // gone after a restart.
 func Assignment(v *store.View, t *store.Task) protocol.Assignment {
-	out := protocol.Assignment{Task: v.JoinTask(t), Beside: t.Beside, WayOut: t.WayOut, Fenced: t.Fenced, Standby: tasklife.In(t, tasklife.Standby)}
+	out := protocol.Assignment{
+		Task: v.JoinTask(t), Beside: t.Beside, HasGateway: t.HasGateway, Fenced: t.Fenced, Standby: tasklife.In(t, tasklife.Standby),
+	}
 	out.Early, out.Claim, out.OldPorts = tasklife.In(t, tasklife.Standby|tasklife.Waiting), t.Claim, t.OldPorts
 	for i, a := range out.Task.NetworksAttachments {
 		out.Task.NetworksAttachments[i].Network = networkReference(a.Network)
@@ -52,8 +55,8 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 	out.RegistryAuth = spec.RegistryAuth
 	out.Local = localNetworks(v, spec.Template.Networks)
 	out.Beside = len(out.Local) > 0
-	out.WayOut = slices.ContainsFunc(out.Local, func(n protocol.Network) bool { return !n.Internal })
-	out.WayOut = out.WayOut || out.OnBridge() && !protocol.UsesIngress(out.Endpoint) // the routing mesh needs the default route
+	out.HasGateway = slices.ContainsFunc(out.Local, func(n protocol.Network) bool { return !n.Internal })
+	out.HasGateway = out.HasGateway || out.OnBridge() && !protocol.UsesIngress(out.Endpoint) // the routing mesh needs the default route
 	container := spec.Template.ContainerSpec
 	if container == nil || !tasklife.Wanted(t) {
 		return out

@@ -123,8 +123,8 @@ func TestAssignmentWithNodeLocalNetworks(t *testing.T) {
 		task.ServiceID = "s"
 		w.Store.View(func(v *store.View) {
 			a := Assignment(v, task)
-			if a.Beside != c.beside || a.WayOut != c.wayOut || c.beside && len(a.Local) != len(c.targets) {
-				t.Errorf("%v: beside %v, way out %v, %+v", c.targets, a.Beside, a.WayOut, a.Local)
+			if a.Beside != c.beside || a.HasGateway != c.wayOut || c.beside && len(a.Local) != len(c.targets) {
+				t.Errorf("%v: beside %v, way out %v, %+v", c.targets, a.Beside, a.HasGateway, a.Local)
 			}
 		})
 	}

@@ -1,5 +1,5 @@
-// Package roster holds what every node must know of the cluster: the other nodes, the managers and the keys. Sessions get only what has
-// changed since their last message, even if another manager has sent that.
+// Package roster tracks the cluster state that every node needs, which is the list of nodes, the managers and the keys.
+// A node gets only the changes since its last message, even if another manager sent that message.
 package roster
 
 import (

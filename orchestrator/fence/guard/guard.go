@@ -1,9 +1,13 @@
-// Package guard stops containers whose leases have run out. It does so in a process of its own, which needs neither meshd nor the engine,
-// because both may be frozen or dead.
+// Package guard stops the containers of fenced tasks when their leases expire. It runs as a separate process that needs
+// neither meshd nor the engine, because both may be frozen or dead. [Guard] is meshd's side, and [Serve] runs the
+// process.
 //
-// meshd and the guard share a directory. meshd writes the leases to a file there, and the guard reads it several times a second. The guard
-// holds a lock on the directory, so meshd can tell whether it has to start one. There is no other state: either process can be replaced at any
-// time, also by another version. The format of the file must therefore stay compatible. The guard exits when it has nothing to watch.
+// meshd and the guard share a directory. meshd writes the leases to a file there, and the guard reads the file several
+// times a second. The guard holds a lock on the directory, so meshd can tell whether it has to start a guard. The guard
+// exits when it has no lease to enforce.
+//
+// There is no other state, so either process can be replaced at any time, also by another version. The file format must
+// therefore stay compatible.
 package guard
 
 import (

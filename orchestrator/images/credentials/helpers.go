@@ -1,9 +1,10 @@
-// Package credentials gets short-lived credentials for registries from Docker credential helpers, which run on managers.
+// Package credentials gets short-lived registry credentials from Docker credential helpers, which run on managers.
 //
-// Lookups and pulls first use the credentials of the client or the service. If the registry rejects them, they try once more with those
-// of a helper. Only flags of meshd name helpers, and their results stay in memory.
+// Image lookups and pulls first use the credentials of the client or the service. If the registry rejects them, they
+// try once more with the credentials from a helper. Helpers can be configured only with meshd's flags, and their
+// results stay in memory.
 //
-// A helper inherits the environment and the restrictions of meshd.service.
+// A helper inherits the environment and the restrictions of the systemd unit meshd.service.
 package credentials
 
 import (

@@ -1,5 +1,5 @@
-// Package registries interprets the names of images and the engine's errors about their registries. It reads the texts of errors, because
-// the engine gives most of them the same status code.
+// Package registries interprets image names and the registry errors that the engine returns. It matches the error
+// messages, because the engine gives most of these errors the same status code.
 package registries
 
 import (

@@ -20,10 +20,17 @@ import (
 var ErrNoSource = errors.New("no node has delivered the image")
 
 const (
-	// managerTimeout is how long a node tries to get an answer. That is enough to move to another manager.
-	managerTimeout = 15 * time.Second
-	// reportTimeout limits a report. If it is lost, other nodes wait until transferLease has passed.
+	// ManagerTimeout is how long a node tries to get an answer. That is enough to move to another manager.
+	ManagerTimeout = 15 * time.Second
+	// reportTimeout limits a report. If it is lost, other nodes wait until the transfer's lease has expired.
 	reportTimeout = 2 * time.Second
+)
+
+const (
+	// Heartbeat is the time between two reports that a transfer still runs.
+	Heartbeat = 3 * time.Second
+	// Registry is the source of a transfer that is a pull.
+	Registry = ""
 )
 
 // Client is the node's side of the protocol.
@@ -66,12 +73,12 @@ func (c Client) trySources(ctx context.Context, image string, ways Ways) error {
 		case reply.Wait != "":
 			ways.Wait(reply.Wait)
 		case reply.Pull && reply.Guess:
-			if c.during(ctx, image, registry, func() error { return ways.Pull(ctx) }) == nil {
+			if c.during(ctx, image, Registry, func() error { return ways.Pull(ctx) }) == nil {
 				return nil
 			}
 			return failure
 		case reply.Pull:
-			failure, req.PullFailed = c.during(ctx, image, registry, func() error { return ways.Pull(ctx) }), true
+			failure, req.PullFailed = c.during(ctx, image, Registry, func() error { return ways.Pull(ctx) }), true
 			if failure == nil || rejected(failure) {
 				return failure
 			}
@@ -111,7 +118,7 @@ func (c Client) during(ctx context.Context, image, source string, transfer func(
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
-		for tick.Sleep(ctx, heartbeat) {
+		for tick.Sleep(ctx, Heartbeat) {
 			c.report(ctx, protocol.ImageBusy, image, source)
 		}
 	})
@@ -124,9 +131,9 @@ func (c Client) report(ctx context.Context, step protocol.ImageStep, image, sour
 	_ = c.Call(ctx, protocol.PathImages, protocol.ImageRequest{Step: step, Images: []string{image}, Peer: source}, &protocol.ImageReply{})
 }
 
-// ask repeats a request until a manager answers, or managerTimeout has passed.
+// ask repeats a request until a manager answers, or ManagerTimeout has passed.
 func (c Client) ask(ctx context.Context, req protocol.ImageRequest) (protocol.ImageReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, managerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ManagerTimeout)
 	defer cancel()
 	backoff := tick.Backoff{Min: 100 * time.Millisecond, Max: time.Second, Jitter: true}
 	for {

@@ -17,8 +17,8 @@ import (
 const (
 	// awaitDeploy is how long a pinned image has its copies although no service uses it.
 	awaitDeploy = time.Hour
-	// retention is how long managers remember an image that is not used.
-	retention = 24 * time.Hour
+	// Retention is how long managers remember an image that is not used.
+	Retention = 24 * time.Hour
 )
 
 // Name has the parts of a reference to an image. Tag and Digest may be empty.
@@ -65,8 +65,8 @@ func (n Name) in(s *store.Spec) bool {
 	return s != nil && strings.HasSuffix(ImageOf(&s.Template), n.Digest) && Parse(ImageOf(&s.Template)).Key() == n.Key()
 }
 
-// usedImages returns the keys of the images that a task, or a current or earlier version of a service, names.
-func usedImages(v *store.View) map[string]bool {
+// UsedImages returns the keys of the images that a task, or a current or earlier version of a service, names.
+func UsedImages(v *store.View) map[string]bool {
 	images := map[string]bool{}
 	for _, s := range v.Services() {
 		images[ImageOf(&s.Spec.TaskTemplate)] = true
@@ -87,15 +87,15 @@ func usedImages(v *store.View) map[string]bool {
 	return keys
 }
 
-// needed answers protocol.ImageNeeded.
-func needed(v *store.View, images []string) (reply protocol.ImageReply) {
-	used, tagged := usedImages(v), map[*store.Image]bool{}
+// Needed answers protocol.ImageNeeded.
+func Needed(v *store.View, images []string) (reply protocol.ImageReply) {
+	used, tagged := UsedImages(v), map[*store.Image]bool{}
 	for _, o := range Tags(v) { // the next deploy may name the tag
 		tagged[o] = true
 	}
 	for _, image := range images {
 		key := Parse(image).Key()
-		if o := v.Image(key); used[key] || o != nil && (wantsCopies(o, used) || tagged[o]) {
+		if o := v.Image(key); used[key] || o != nil && (WantsCopies(o, used) || tagged[o]) {
 			reply.Needed = append(reply.Needed, image)
 		}
 	}
@@ -116,22 +116,24 @@ func Tags(v *store.View) map[string]*store.Image {
 	return out
 }
 
-func wantsCopies(o *store.Image, used map[string]bool) bool {
+// WantsCopies reports whether an image is in use, or was pinned so recently that a deploy may follow. used is from UsedImages.
+func WantsCopies(o *store.Image, used map[string]bool) bool {
 	return used[o.Key()] || time.Since(o.Pinned()) < awaitDeploy
 }
 
 // Available returns the holders of an image that are not down.
 func Available(v *store.View, o *store.Image) []string {
-	return slices.DeleteFunc(slices.Clone(o.Holders), func(id string) bool { return !serves(v.Node(id)) })
+	return slices.DeleteFunc(slices.Clone(o.Holders), func(id string) bool { return !Serves(v.Node(id)) })
 }
 
-// serves reports whether a node, which may be nil, can send and receive images.
-func serves(n *store.Node) bool { return placement.Reached(n) && !n.Stopping }
+// Serves reports whether a node, which may be nil, can send and receive images.
+func Serves(n *store.Node) bool { return placement.Reached(n) && !n.Stopping }
 
-func isManager(n *store.Node) bool { return n.Spec.Role == swarm.NodeRoleManager }
+// IsManager reports whether the spec of a node makes it a manager.
+func IsManager(n *store.Node) bool { return n.Spec.Role == swarm.NodeRoleManager }
 
-// hasTask reports whether a task with the image is assigned to a node and has not ended.
-func hasTask(v *store.View, node string, image Name) bool {
+// HasTask reports whether a task with the image is assigned to a node and has not ended.
+func HasTask(v *store.View, node string, image Name) bool {
 	for t := range v.EachTaskOnNode(node) {
 		if tasklife.Placed(t) && !tasklife.Ended(t) && image.in(v.Spec(t.ServiceID, t.SpecVersion)) {
 			return true
@@ -140,8 +142,8 @@ func hasTask(v *store.View, node string, image Name) bool {
 	return false
 }
 
-// taskNodes returns the nodes that have or had tasks of the services with an image. The value is true if the node has got the image.
-func taskNodes(v *store.View, image Name) map[string]bool {
+// TaskNodes returns the nodes that have or had tasks of the services with an image. The value is true if the node has got the image.
+func TaskNodes(v *store.View, image Name) map[string]bool {
 	nodes := map[string]bool{}
 	for _, s := range v.Services() {
 		for _, version := range v.SpecsOf(s.ID) {
@@ -162,3 +164,14 @@ func prepared(t *store.Task) bool {
 	c := t.Status.ContainerStatus
 	return t.Status.State == swarm.TaskStateReady || tasklife.Started(t) || c != nil && c.ContainerID != ""
 }
+
+// Platforms returns the platforms for the placement of tasks with an image, as Docker's client writes them.
+func Platforms(o *store.Image) []swarm.Platform {
+	if o.Platform.Architecture == "arm" { // nodes report variants such as armv7l
+		return []swarm.Platform{{OS: o.Platform.OS}}
+	}
+	return []swarm.Platform{o.Platform}
+}
+
+// RunsOn reports whether an image is for the platform of a node.
+func RunsOn(o *store.Image, n *store.Node) bool { return placement.OnPlatform(Platforms(o), n) }

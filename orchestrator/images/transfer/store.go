@@ -1,13 +1,17 @@
-// Package transfer moves images between Docker Engines, with either image store on either side. It leaves the connection to its callers.
+// Package transfer exports an image from one Docker Engine and imports it into another. Each engine may use the classic
+// image store or the containerd image store. The caller provides the connection between the nodes.
 //
-// An image is named by a reference with a digest: that of its index or manifest, or that of its configuration if the classic image store
-// has built it. The sender makes an Offer. The receiver checks it against the digest, asks for the layers that it lacks, and writes an
-// archive of its own for its engine. A sender can therefore neither change an image nor set a tag.
+// A reference with a digest identifies an image. The digest is that of the image's index or manifest, or that of its
+// configuration if the classic image store has built it. The sender describes the image in an [Offer]. The receiver
+// verifies the offer against the digest, requests the layers that it lacks, and writes its own archive for its engine.
+// A sender can therefore neither change an image nor set a tag.
 //
-// Both image stores load an archive without the layers that they have. A registry on loopback would be open to local users, and would need a second
-// copy of each image. Senders read layers from containerd's files (dirs.go), because the engine's API exports only whole images. If meshd does not
-// find these files, a node with containerd's store exports too, and fetches all layers. One with the classic store then cannot pass on what it has
-// pulled.
+// The package uses archives because both image stores accept an archive that omits the layers they already have. A
+// registry on loopback would be open to local users, and would need a second copy of each image.
+//
+// Senders read layers from containerd's files (dirs.go), because the engine's API exports only whole images. If meshd
+// does not find these files, a node with the containerd store uses that API too, and fetches all layers. A node with
+// the classic store then cannot send the images that it has pulled.
 package transfer
 
 import (

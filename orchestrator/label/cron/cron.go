@@ -1,5 +1,5 @@
-// Package cron parses the labels of scheduled jobs and calculates when they are due.
-// It has no clock of its own, callers pass the time.
+// Package cron parses the labels of scheduled jobs and calculates when they are due. It reads no
+// clock, so callers pass the time.
 //
 //	LABEL                      VALUE
 //	mesh.schedule              five fields as in crontab(5), or @daily, @every 1h ...

@@ -1,4 +1,5 @@
-// Package egress reads and checks the label that gives a service a fixed address for its connections to the outside.
+// Package egress parses and checks the label mesh.egress, which gives a service a fixed source address for its outbound
+// connections. These connections leave the cluster through the node that has the address, which is the egress gateway.
 //
 // # Limits
 //

@@ -1,4 +1,5 @@
-// Package elastic parses and checks the labels by which a service sleeps and scales.
+// Package elastic parses and checks the labels for autoscaling ([Scale]), and those that let an idle service sleep
+// ([Idle]).
 package elastic
 
 import (

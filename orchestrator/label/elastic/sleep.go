@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -62,7 +62,7 @@ func wakes(p swarm.PortConfig) bool { return p.Protocol == "" || p.Protocol == n
 // CannotWake returns a node on which connections would not wait for a sleeping service, or nil. Nodes that are not up have no clients.
 func CannotWake(v *store.View) *store.Node {
 	for _, n := range v.Nodes() {
-		if n.Status.State == swarm.NodeStateReady && !n.Supports(feature.EBPF) {
+		if n.Status.State == swarm.NodeStateReady && !n.Supports(capability.EBPF) {
 			return n
 		}
 	}

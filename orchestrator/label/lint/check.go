@@ -1,5 +1,5 @@
-// Package lint finds mesh.* labels that have no effect, because they are unknown, invalid or on the wrong kind of object. The API refuses
-// new ones that may be meant to protect something, and warns of the others.
+// Package lint finds mesh.* labels that have no effect, because they are unknown, invalid or on the wrong kind of
+// object. The API rejects such a label if it is new and may be meant to restrict access. It warns about the others.
 package lint
 
 import (

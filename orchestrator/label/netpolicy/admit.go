@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/overlay/policy"
@@ -93,7 +93,7 @@ func checkNodes(v *store.View, match func(*store.Task) bool) error {
 		return tasklife.Wanted(t) && tasklife.Placed(t) && !tasklife.Ended(t) && match(t)
 	}
 	for _, n := range v.Nodes() {
-		if n.Supports(feature.NetworkPolicy) {
+		if n.Supports(capability.NetworkPolicy) {
 			continue
 		}
 		tasks := v.TasksOnNode(n.ID)

@@ -1,6 +1,9 @@
-// Package netpolicy computes the network policy of services and containers from their labels and the defaults in the store. It is pure.
+// Package netpolicy computes the network policy of services and containers from their labels and from the defaults in
+// the store. Its functions are pure. A [Subject] represents a service or a container, and [Subject.Policy] returns its
+// effective policy.
 //
-// The API refuses invalid labels, but a manager of another version may have stored some. What cannot be parsed allows nothing.
+// The API rejects invalid labels, but a manager of another version may have stored some. A label that cannot be parsed
+// allows no connection.
 package netpolicy
 
 import (

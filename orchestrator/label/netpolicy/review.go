@@ -152,7 +152,7 @@ func (m *Member) agrees(other *Member, ports policy.Ports, outbound bool) bool {
 // Gap returns a network of a member whose packets do not pass meshd, as in "network host", or "" if there is none.
 func (r *Review) Gap(m *Member) string {
 	v := r.view
-	if m.Kind == policy.Container && v.Task(m.ID).WayOut {
+	if m.Kind == policy.Container && v.Task(m.ID).HasGateway {
 		return "a network of its engine"
 	}
 	name, seen := UnseenNetwork(v, m.Networks), map[uint64]bool{}

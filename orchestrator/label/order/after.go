@@ -1,11 +1,15 @@
-// Package order reads the labels that order a deploy, and decides whether a changed service has to wait (store.Hold). Package services
-// then awaits its dependencies, runs its hooks and ends the hold.
+// Package order parses the labels that set the startup order of a deploy, which are a service's dependencies and its
+// pre-start hooks. It decides whether a new version of a service has to wait, and records that as a hold (store.Hold).
+// Package services then waits for the dependencies, runs the hooks and ends the hold.
 //
-// A version that waits is stored at once, because clients expect to read back what they sent. The leader reconciles the earlier version meanwhile.
-// A hook is a task with a template of its own, so nodes run it like any other.
+// A version that waits is stored at once, because clients expect to read back what they sent. Meanwhile, the leader
+// reconciles the previous version. A hook is a task with its own template, so nodes run it like any other task.
 //
-// The earlier version keeps its ports during the wait, so moving a port to a dependency takes two deploys. Nothing waits for a service with
-// zero replicas or for a scheduled job. A hook reserves no resources, and gets no volumes with the slot in their name.
+// # Limits
+//
+//   - The previous version keeps its ports during the wait, so moving a port to a dependency takes two deploys.
+//   - No service waits for a scheduled job, or for a service with zero replicas.
+//   - A hook reserves no resources, and gets no volumes with the slot in their name.
 package order
 
 import (

@@ -1,8 +1,10 @@
-// Package primary has the rules of label.Primary, by which the name of a database leads to one of its tasks.
+// Package primary implements the rules of the label mesh.primary, which sends all connections for a replicated database
+// to its primary task.
 //
-// Each node checks its tasks (agent/claim). The leader chooses among those that pass, and stores one ID in the service, so no revision of a
-// network has two primaries. Nodes leave the other tasks out of their load balancers (meshd/plan), and end the connections to a former
-// primary (meshd/dataplane/reset). Nobody promotes a database.
+// Each node runs the label's check on its own tasks (orchestrator/agent/primarycheck.go). The leader chooses one of the
+// tasks that pass, and stores its ID in the service, so no revision of a network has two primaries. Nodes leave the
+// other tasks out of their load balancers (meshd/plan), and close the connections to a former primary
+// (meshd/dataplane). meshd never promotes a replica. The database must elect its primary itself.
 package primary
 
 import (
@@ -28,7 +30,7 @@ func Used(s *store.Service) bool { return s != nil && s.Active().Labels[label.Pr
 // MaxElection is how long a database may need to agree on its primary. The lease in Patroni's sample lasts 30 s.
 const MaxElection = 45 * time.Second
 
-// Sum returns the protocol.Claim.Check for a value of the label.
+// Sum returns the protocol.PrimaryCheck.Check for a value of the label.
 func Sum(value string) uint32 { return crc32.ChecksumIEEE([]byte(value)) }
 
 // Checked reports whether a task has a result of the check that its service has now.

@@ -1,4 +1,5 @@
-// Package publish reads the labels that select the addresses of published ports, and says which services can have the same port.
+// Package publish parses the labels that select the node addresses on which a port is published. It also decides
+// whether two services can publish the same port on different addresses.
 package publish
 
 import (

@@ -1,11 +1,12 @@
-// Package ranges reads the label that lets a service's tasks route or use further addresses. A range inside a subnet of its
-// network holds second addresses. Any other range is routed.
+// Package ranges parses and checks the label mesh.ranges, which gives a service's tasks additional address ranges. If a
+// range is inside a subnet of its network, the tasks can use it for secondary addresses. Any other range is routed
+// through the tasks.
 //
 // # Limits
 //
 //   - A range excludes the cluster's subnets, so a task that routes between two networks or ranges must masquerade.
 //   - Clients behind a router cannot use the virtual IP of the router's own service.
-//   - A second IPv6 address needs "preferred_lft 0", or all replicas may choose it as their source.
+//   - A secondary IPv6 address needs "preferred_lft 0", or all replicas may choose it as their source.
 //   - Before Engine 28, a container can get its routes just after its start. Under gVisor or Kata, it must add them itself.
 package ranges
 

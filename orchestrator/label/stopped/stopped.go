@@ -1,7 +1,8 @@
-// Package stopped reads and writes the labels of "compose stop" and "compose restart".
+// Package stopped reads and writes the labels that implement "compose stop" and "compose restart".
 //
-// A stopped service has no replicas, and label.Stopped with the value REPLICAS or REPLICAS,SECONDS. The first is the number to return to.
-// The second replaces the grace period of its tasks.
+// A stopped service has zero replicas, and has label.Stopped with the value REPLICAS or REPLICAS,SECONDS. REPLICAS is
+// the number of replicas to restore when the service starts again. SECONDS overrides the stop grace period of its
+// tasks.
 package stopped
 
 import (

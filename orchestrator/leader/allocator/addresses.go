@@ -10,14 +10,14 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// claim is an address on a network that has an owner.
-type claim struct {
+// reservation is an address on a network that has an owner.
+type reservation struct {
 	network string
 	addr    netip.Addr
 }
 
 // setAddrs replaces the addresses of an owner.
-func (al *allocations) setAddrs(owner string, want []claim) error {
+func (al *allocations) setAddrs(owner string, want []reservation) error {
 	var errs []error
 	for _, c := range al.claims[owner] {
 		if !slices.Contains(want, c) {
@@ -25,7 +25,7 @@ func (al *allocations) setAddrs(owner string, want []claim) error {
 			al.freed = true
 		}
 	}
-	var held []claim
+	var held []reservation
 	for _, c := range want {
 		if !slices.Contains(al.claims[owner], c) {
 			if err := al.reserve(owner, c); err != nil {
@@ -43,13 +43,13 @@ func (al *allocations) setAddrs(owner string, want []claim) error {
 
 // restore gives an owner back the addresses that it had before a failed allocation. This
 // does not count as a release.
-func (al *allocations) restore(owner string, before []claim) {
+func (al *allocations) restore(owner string, before []reservation) {
 	freed := al.freed
 	_ = al.setAddrs(owner, before) // cannot fail, because the owner still holds these addresses
 	al.freed = freed
 }
 
-func (al *allocations) reserve(owner string, c claim) error {
+func (al *allocations) reserve(owner string, c reservation) error {
 	// A removed network has no subnet, and nothing can conflict.
 	if s := al.subnet(c); s != nil {
 		if err := s.Reserve(c.addr); err != nil {
@@ -60,14 +60,14 @@ func (al *allocations) reserve(owner string, c claim) error {
 	return nil
 }
 
-func (al *allocations) release(c claim) {
+func (al *allocations) release(c reservation) {
 	delete(al.owners, c)
 	if s := al.subnet(c); s != nil {
 		s.Release(c.addr)
 	}
 }
 
-func (al *allocations) subnet(c claim) *ipam.Subnet {
+func (al *allocations) subnet(c reservation) *ipam.Subnet {
 	set := al.networks[c.network]
 	if set == nil {
 		return nil
@@ -88,13 +88,13 @@ func (al *allocations) allocateAddr(owner, networkID string, is6 bool) (p netip.
 		return p, false, fmt.Errorf("network %s has no subnet yet", networkID)
 	}
 	if p, ok, err = al.allocateAround(set, is6); ok {
-		al.record(owner, claim{networkID, p.Addr()})
+		al.record(owner, reservation{networkID, p.Addr()})
 	}
 	return p, ok, err
 }
 
 // reserveAddr allocates a certain address to an owner.
-func (al *allocations) reserveAddr(v clusterState, owner string, c claim) (netip.Prefix, error) {
+func (al *allocations) reserveAddr(v clusterState, owner string, c reservation) (netip.Prefix, error) {
 	s := al.subnet(c)
 	if s == nil {
 		return netip.Prefix{}, fmt.Errorf("network %s has no subnet of %s", c.network, c.addr)
@@ -121,7 +121,7 @@ func (al *allocations) reserveAddr(v clusterState, owner string, c claim) (netip
 }
 
 // record adds an address to those of an owner, and can be undone.
-func (al *allocations) record(owner string, c claim) {
+func (al *allocations) record(owner string, c reservation) {
 	before := al.claims[owner]
 	al.undo = append(al.undo, func() {
 		if al.owners[c] == owner { // otherwise restore has released it
@@ -135,12 +135,12 @@ func (al *allocations) record(owner string, c claim) {
 	al.owners[c] = owner
 }
 
-// claimsOfTask returns the addresses of a stored task.
-func claimsOfTask(t *store.Task) []claim {
-	var out []claim
+// reservationsOfTask returns the addresses of a stored task.
+func reservationsOfTask(t *store.Task) []reservation {
+	var out []reservation
 	for _, a := range t.NetworksAttachments {
 		for _, p := range a.Addresses {
-			out = append(out, claim{a.Network.ID, p.Addr()})
+			out = append(out, reservation{a.Network.ID, p.Addr()})
 		}
 	}
 	return out

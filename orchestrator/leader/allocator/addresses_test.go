@@ -11,15 +11,15 @@ import (
 // are retried whenever an address is released.
 func TestRollbackOfManyAddresses(t *testing.T) {
 	al := newAllocations(nil)
-	first := claim{"n", netip.MustParseAddr("10.0.0.1")}
-	if err := al.setAddrs("task", []claim{first}); err != nil {
+	first := reservation{"n", netip.MustParseAddr("10.0.0.1")}
+	if err := al.setAddrs("task", []reservation{first}); err != nil {
 		t.Fatal(err)
 	}
 	const addrs = 128
 	allocate := func() {
 		al.begin()
 		for i := range addrs {
-			al.record("task", claim{"n", netip.AddrFrom4([4]byte{10, 0, 1, byte(i)})})
+			al.record("task", reservation{"n", netip.AddrFrom4([4]byte{10, 0, 1, byte(i)})})
 		}
 	}
 	allocate()
@@ -27,7 +27,7 @@ func TestRollbackOfManyAddresses(t *testing.T) {
 		t.Fatalf("the task has %d addresses", n)
 	}
 	al.rollback()
-	if got := al.claims["task"]; !slices.Equal(got, []claim{first}) || len(al.owners) != 1 {
+	if got := al.claims["task"]; !slices.Equal(got, []reservation{first}) || len(al.owners) != 1 {
 		t.Errorf("after a rollback, the task has %v, and %d addresses are in use", got, len(al.owners))
 	}
 	if n := testing.AllocsPerRun(10, func() { allocate(); al.rollback() }); n > 5*addrs {
@@ -39,7 +39,7 @@ func TestRollbackOfManyAddresses(t *testing.T) {
 // batch is rolled back.
 func TestRollbackAfterRestore(t *testing.T) {
 	al := newAllocations(nil)
-	c := claim{"n", netip.MustParseAddr("10.0.0.1")}
+	c := reservation{"n", netip.MustParseAddr("10.0.0.1")}
 	al.begin()
 	al.record("one", c)
 	al.restore("one", nil)
@@ -52,7 +52,7 @@ func TestRollbackAfterRestore(t *testing.T) {
 	if al.rollback(); al.owners[c] != "two" {
 		t.Errorf("the address of service two belongs to %q", al.owners[c])
 	}
-	if fmt.Sprint(al.claims) != fmt.Sprint(map[string][]claim{"two": {c}}) {
+	if fmt.Sprint(al.claims) != fmt.Sprint(map[string][]reservation{"two": {c}}) {
 		t.Errorf("claims: %v", al.claims)
 	}
 }

@@ -186,7 +186,7 @@ func (al *allocations) allocateVIPsOn(v clusterState, s *store.Service, n *store
 	for _, is6 := range []bool{false, true} {
 		family := func(a netip.Addr) bool { return a.Is6() == is6 }
 		if i := slices.IndexFunc(wanted, family); i >= 0 {
-			p, err := al.reserveAddr(v, s.ID, claim{n.ID, wanted[i]})
+			p, err := al.reserveAddr(v, s.ID, reservation{n.ID, wanted[i]})
 			if err != nil {
 				return nil, fmt.Errorf("label %s: %w", label.VIP, err)
 			}
@@ -249,10 +249,10 @@ func (al *allocations) allocateTask(v clusterState, t *store.Task, template *swa
 
 // allocateAddrsOn returns the addresses of a task on a network, one for each IP version. It
 // prefers inherited addresses to free ones.
-func (al *allocations) allocateAddrsOn(task string, n *store.Network, inherited []claim) ([]netip.Prefix, error) {
+func (al *allocations) allocateAddrsOn(task string, n *store.Network, inherited []reservation) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, is6 := range []bool{false, true} {
-		i := slices.IndexFunc(inherited, func(c claim) bool { return c.network == n.ID && c.addr.Is6() == is6 })
+		i := slices.IndexFunc(inherited, func(c reservation) bool { return c.network == n.ID && c.addr.Is6() == is6 })
 		if i >= 0 {
 			if s := al.subnet(inherited[i]); s != nil {
 				out = append(out, netip.PrefixFrom(inherited[i].addr, s.Prefix().Bits()))

@@ -26,9 +26,9 @@ type allocations struct {
 	pools    *ipam.Pools
 	networks map[string]*subnetSet
 	vnis     map[uint32]bool
-	claims   map[string][]claim
+	claims   map[string][]reservation
 	// owners is the inverse of claims.
-	owners map[claim]string
+	owners map[reservation]string
 	ranges listedRanges
 	// slots and stable are described in slots.go.
 	slots    map[slotKey]holder
@@ -50,8 +50,8 @@ func newAllocations(c *store.Cluster) *allocations {
 		pools:           newPools(c),
 		networks:        map[string]*subnetSet{},
 		vnis:            map[uint32]bool{},
-		claims:          map[string][]claim{},
-		owners:          map[claim]string{},
+		claims:          map[string][]reservation{},
+		owners:          map[reservation]string{},
 		ranges:          listedRanges{},
 		slots:           map[slotKey]holder{},
 		stable:          map[string]bool{},
@@ -156,7 +156,7 @@ func (al *allocations) resume(v *store.View) {
 		addr    netip.Addr
 	}
 	newest := map[*ipam.Subnet]owner{}
-	observe := func(created time.Time, id string, claims []claim) {
+	observe := func(created time.Time, id string, claims []reservation) {
 		for _, c := range claims {
 			s := al.subnet(c)
 			if s == nil {
@@ -169,11 +169,11 @@ func (al *allocations) resume(v *store.View) {
 		}
 	}
 	for _, s := range v.Services() {
-		claims, _ := claimsOfService(s)
+		claims, _ := reservationsOfService(s)
 		observe(s.CreatedAt, s.ID, claims)
 	}
 	for _, t := range v.Tasks() { // including those that have ended
-		observe(t.CreatedAt, t.ID, claimsOfTask(t))
+		observe(t.CreatedAt, t.ID, reservationsOfTask(t))
 	}
 	for s, last := range newest {
 		s.Resume(last.addr)
@@ -194,9 +194,9 @@ func (al *allocations) freeVNI(last uint32) (uint32, error) {
 	return 0, errors.New("no free VXLAN network identifier")
 }
 
-func claimsOfService(s *store.Service) (addrs []claim, ports []port) {
+func reservationsOfService(s *store.Service) (addrs []reservation, ports []port) {
 	for _, v := range s.Endpoint.VirtualIPs {
-		addrs = append(addrs, claim{v.NetworkID, v.Addr.Addr()})
+		addrs = append(addrs, reservation{v.NetworkID, v.Addr.Addr()})
 	}
 	for _, p := range s.Endpoint.Ports {
 		if p.PublishMode != swarm.PortConfigPublishModeHost {

@@ -26,7 +26,7 @@ const reserveShare = 8
 // network.
 func (al *allocations) checkReserve(owner string, n *store.Network) error {
 	set := al.networks[n.ID]
-	if set == nil || !set.mesh || slices.ContainsFunc(al.claims[owner], func(c claim) bool { return c.network == n.ID }) {
+	if set == nil || !set.mesh || slices.ContainsFunc(al.claims[owner], func(c reservation) bool { return c.network == n.ID }) {
 		return nil
 	}
 	for _, s := range set.subnets {
@@ -73,8 +73,8 @@ func (al *allocations) attachmentAddrs(v clusterState, t *store.Task, n *store.N
 	}
 	has := slices.Clone(al.claims[owner])
 	for _, a := range t.Wanted {
-		c := claim{n.ID, a}
-		other := slices.ContainsFunc(has, func(h claim) bool { return h.network == n.ID && h.addr.Is6() == a.Is6() })
+		c := reservation{n.ID, a}
+		other := slices.ContainsFunc(has, func(h reservation) bool { return h.network == n.ID && h.addr.Is6() == a.Is6() })
 		if other || al.subnet(c) == nil {
 			continue
 		}

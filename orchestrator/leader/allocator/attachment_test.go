@@ -42,7 +42,7 @@ func (cl *testCluster) attached(id string) (out string) {
 	cl.view(func(v *store.View) {
 		t := v.Task(id)
 		out = string(t.Status.State)
-		for _, c := range claimsOfTask(t) {
+		for _, c := range reservationsOfTask(t) {
 			out += " " + c.addr.String()
 		}
 		if t.Status.Err != "" {

@@ -46,6 +46,7 @@ func CheckLabels(s *swarm.ServiceSpec) error {
 	return nil
 }
 
+// StableIP reports whether the labels of a service ask for a stable address for each slot. It returns an error if the value is invalid.
 func StableIP(labels map[string]string) (bool, error) {
 	v, ok := labels[label.StableIP]
 	if !ok {
@@ -188,7 +189,7 @@ func CheckVIPs(v *store.View, id string, s *swarm.ServiceSpec) error {
 	}
 	for network, addrs := range wanted {
 		for _, a := range addrs {
-			if owner := cmp.Or(ownerOf(v, id, claim{network, a}), secondOwner(v, id, s, a)); owner != "" {
+			if owner := cmp.Or(ownerOf(v, id, reservation{network, a}), secondOwner(v, id, s, a)); owner != "" {
 				return fmt.Errorf("label %s: %s of network %s is in use by %s", label.VIP, a, v.Network(network).Spec.Name, owner)
 			}
 		}
@@ -198,19 +199,19 @@ func CheckVIPs(v *store.View, id string, s *swarm.ServiceSpec) error {
 
 // ownerOf returns the name of the owner of an address, or of a service that requests it. It
 // ignores the service with the given ID.
-func ownerOf(v *store.View, id string, c claim) string {
+func ownerOf(v *store.View, id string, c reservation) string {
 	for _, o := range v.Services() {
 		if o.ID == id {
 			continue
 		}
-		has, _ := claimsOfService(o)
+		has, _ := reservationsOfService(o)
 		asked, _ := parseVIPs(o.Spec.Labels)
 		if slices.Contains(has, c) || slices.ContainsFunc(asked, func(f fixedVIP) bool { return f.addr == c.addr }) {
 			return "service " + o.Spec.Name
 		}
 	}
 	for _, t := range v.TasksOnNetwork(c.network) {
-		if !tasklife.Ended(t) && slices.Contains(claimsOfTask(t), c) {
+		if !tasklife.Ended(t) && slices.Contains(reservationsOfTask(t), c) {
 			return nameOf(v, t.ID)
 		}
 	}

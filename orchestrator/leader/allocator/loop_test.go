@@ -128,8 +128,8 @@ func (cl *testCluster) view(fn func(v *store.View)) { cl.store.View(fn) }
 func (cl *testCluster) checkConflicts() {
 	cl.Helper()
 	cl.view(func(v *store.View) {
-		owner := map[claim]string{}
-		add := func(id string, cs []claim) {
+		owner := map[reservation]string{}
+		add := func(id string, cs []reservation) {
 			for _, c := range cs {
 				if other := owner[c]; other != "" {
 					cl.Errorf("%s and %s both have %s", other, id, c.addr)
@@ -139,7 +139,7 @@ func (cl *testCluster) checkConflicts() {
 		}
 		ports := map[port]string{}
 		for _, s := range v.Services() {
-			cs, ps := claimsOfService(s)
+			cs, ps := reservationsOfService(s)
 			add(s.ID, cs)
 			for _, p := range ps {
 				if ports[p] != "" && !publish.Apart(s.Spec.Labels, v.Service(ports[p]).Spec.Labels, p.number) {
@@ -150,7 +150,7 @@ func (cl *testCluster) checkConflicts() {
 		}
 		for _, t := range v.Tasks() {
 			if !tasklife.Ended(t) {
-				add(t.ID, claimsOfTask(t))
+				add(t.ID, reservationsOfTask(t))
 			}
 		}
 	})

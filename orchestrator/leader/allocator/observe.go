@@ -85,7 +85,7 @@ func (l *Loop) observeNetwork(n *store.Network) {
 }
 
 func (l *Loop) observeService(s *store.Service) {
-	addrs, ports := claimsOfService(s)
+	addrs, ports := reservationsOfService(s)
 	l.warnConflict(l.allocs.setAddrs(s.ID, addrs))
 	l.allocs.setPorts(s.ID, ports)
 	l.allocs.setRanges(s.ID, ranges.Listed(s))

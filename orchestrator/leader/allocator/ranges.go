@@ -35,10 +35,10 @@ func (l listedRanges) owner(s *ipam.Subnet, a netip.Addr) string {
 
 // allocateAround is like subnetSet.allocate, but skips second addresses.
 func (al *allocations) allocateAround(set *subnetSet, is6 bool) (netip.Prefix, bool, error) {
-	var skipped []claim
+	var skipped []reservation
 	for {
 		p, ok, err := set.allocate(is6)
-		if c := (claim{set.id, p.Addr()}); ok && al.ranges.owner(al.subnet(c), c.addr) != "" {
+		if c := (reservation{set.id, p.Addr()}); ok && al.ranges.owner(al.subnet(c), c.addr) != "" {
 			skipped = append(skipped, c)
 			continue
 		}
@@ -58,7 +58,7 @@ func CheckSecondAddrs(v *store.View, r ranges.Range) error {
 		if err := checkUsable(r.Network, a); err != nil {
 			return err
 		}
-		if owner := ownerOf(v, "", claim{r.Network.ID, a}); owner != "" {
+		if owner := ownerOf(v, "", reservation{r.Network.ID, a}); owner != "" {
 			return fmt.Errorf("%s of network %s is in use by %s", a, r.Network.Spec.Name, owner)
 		}
 	}

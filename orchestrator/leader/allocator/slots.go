@@ -57,7 +57,7 @@ func (al *allocations) observeTask(t *store.Task, gone bool) error {
 		if gone || tasklife.Ended(t) {
 			return al.setAddrs(attachmentOwner(t.ID), nil)
 		}
-		return al.setAddrs(attachmentOwner(t.ID), claimsOfTask(t))
+		return al.setAddrs(attachmentOwner(t.ID), reservationsOfTask(t))
 	}
 	if tasklife.In(t, tasklife.Standby) {
 		return nil
@@ -67,10 +67,10 @@ func (al *allocations) observeTask(t *store.Task, gone bool) error {
 		if ended {
 			return al.setAddrs(t.ID, nil)
 		}
-		return al.setAddrs(t.ID, claimsOfTask(t))
+		return al.setAddrs(t.ID, reservationsOfTask(t))
 	}
 	slotEnds := t.DesiredState == swarm.TaskStateRemove // a scale-down or the end of the service
-	want, at := claimsOfTask(t), slotKeyOf(t)
+	want, at := reservationsOfTask(t), slotKeyOf(t)
 	h := al.slots[at]
 	newest := h.task == "" || h.task == t.ID ||
 		cmp.Or(t.Order().Compare(h.created), cmp.Compare(t.ID, h.task)) > 0
@@ -98,13 +98,13 @@ func (al *allocations) observeTask(t *store.Task, gone bool) error {
 	default:
 		// The task is older than the holder. Its addresses belong to the holder now, or are
 		// free.
-		want = slices.DeleteFunc(want, func(c claim) bool { return ended || al.owners[c] == h.task && h.task != t.ID })
+		want = slices.DeleteFunc(want, func(c reservation) bool { return ended || al.owners[c] == h.task && h.task != t.ID })
 	}
 	return al.setAddrs(t.ID, want)
 }
 
 // takeOverSlot makes a task the holder of its slot.
-func (al *allocations) takeOverSlot(at slotKey, t *store.Task, ended bool, addrs []claim) error {
+func (al *allocations) takeOverSlot(at slotKey, t *store.Task, ended bool, addrs []reservation) error {
 	former := al.slots[at]
 	al.slots[at] = holder{t.ID, t.Order(), ended}
 	if former.task == t.ID || !al.stable[at.service] {
@@ -136,8 +136,8 @@ func (al *allocations) setStable(id string, stable bool) {
 }
 
 // transfer moves the listed addresses from one owner to another, as far as it has them.
-func (al *allocations) transfer(from, to string, addrs []claim) {
-	var left []claim
+func (al *allocations) transfer(from, to string, addrs []reservation) {
+	var left []reservation
 	for _, c := range al.claims[from] {
 		if slices.Contains(addrs, c) {
 			al.claims[to] = append(al.claims[to], c)

@@ -1,15 +1,15 @@
 // Package scheduler assigns pending tasks to nodes.
 //
-// A node qualifies for a task if it passes every filter: it is ready and active, has
-// the resources and the host-mode ports, satisfies the constraints, supports the
-// platform, and has not reached the limit of replicas per node. Among the nodes that
-// qualify, each placement preference selects the branch with the fewest tasks of the
-// service. Within it, the scheduler prefers nodes on which the task did not fail
-// repeatedly, then nodes with fewer tasks of the service, then nodes with fewer tasks.
+// A node qualifies for a task if it passes every filter. Such a node is ready and active, has the
+// resources and the host-mode ports, satisfies the constraints, supports the platform, and has not
+// reached the limit of replicas per node. Among the nodes that qualify, each placement preference
+// selects the branch with the fewest tasks of the service. Within it, the scheduler prefers nodes
+// on which the task did not fail repeatedly, then nodes with fewer tasks of the service, then nodes
+// with fewer tasks.
 //
-// A task with volumes of its own goes to the node that has them (volumes.go). One that replaces a
-// running task may take its place (successor.go). If a drain or a constraint excludes the node with the volumes,
-// the scheduler chooses another (destination.go) and creates the operation that moves them (moves.go).
+// A task with volumes of its own goes to the node that has them (volumes.go). A task that replaces a running task may
+// take its place (successor.go). If a drain or a constraint excludes the node with the volumes, the scheduler chooses
+// another (destination.go) and creates the operation that moves them (moves.go).
 //
 // A slot that can run on only one node keeps its reservation there (pins.go), and may displace other tasks
 // (displace.go). Of the other waiting tasks, first replicas go first (priority.go). After a node has rejected

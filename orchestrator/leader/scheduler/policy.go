@@ -2,13 +2,13 @@ package scheduler
 
 import (
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // enforcesPolicy reports whether a node can enforce network policy, if the tasks need that.
 func enforcesPolicy(n *node, req *requirements) bool {
-	return !req.underPolicy || n.Supports(feature.NetworkPolicy)
+	return !req.underPolicy || n.Supports(capability.NetworkPolicy)
 }
 
 // notePolicies records which of the tasks need a node that enforces network policy. That is skipped if all nodes do.
@@ -30,7 +30,7 @@ func (l *Loop) notePolicies(v *store.View, tasks ...*store.Task) {
 
 func (l *Loop) allEnforcePolicy() bool {
 	for _, n := range l.nodes {
-		if !n.Supports(feature.NetworkPolicy) {
+		if !n.Supports(capability.NetworkPolicy) {
 			return false
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -48,7 +48,7 @@ func TestTasksUnderPolicyNeedAFilter(t *testing.T) {
 		run("late", "front", nil)
 		cl.expectPending("late.001", reason)
 		cl.changeNode("n2", func(n *store.Node) {
-			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.NetworkPolicy)}
+			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(capability.NetworkPolicy)}
 		})
 		cl.expectSpread("db", map[string]int{"n2": 1})
 		cl.expectSpread("late", map[string]int{"n2": 1})

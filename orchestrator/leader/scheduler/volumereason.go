@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/tasklife/reasons"
@@ -64,7 +64,7 @@ func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 		return fmt.Sprintf("%s%s to leave node %s: %s", tasklife.AwaitsVolume, c.Name, c.Hostname, wait.reason)
 	case leaving:
 		why, otherwise = why+", and cannot move because "+wait.reason, "choose a node: meshctl volume move "+c.Name+" --to NODE"
-	case n.Supports(feature.VolumeOps) && (c.Options == 0 || c.Options == volumes.Checksum("local", nil)): // a bound directory cannot move
+	case n.Supports(capability.VolumeOps) && (c.Options == 0 || c.Options == volumes.Checksum("local", nil)): // a bound directory cannot move
 		remedy += ", use meshctl volume move"
 	}
 	return fmt.Sprintf("%s (%s%s is on node %s, %s; %s, or %s)", NoNode, VolumeAway, c.Name, c.Hostname, why, remedy, otherwise)

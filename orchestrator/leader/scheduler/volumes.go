@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -125,7 +125,8 @@ func mayResume(v *store.View, locator volumes.Locator, t *store.Task) bool {
 		return err == nil && rules.Allow(n)
 	}
 	if t.Hook() { // the constraints of a new version move the volumes only after its hooks
-		return placement.Open(n) && n.Supports(feature.VolumeOps) && !allowed(&spec.Template) && allowed(&s.Active().TaskTemplate) && volumes.SettingsOf(v, s.Spec.Name).Move
+		return placement.Open(n) && n.Supports(capability.VolumeOps) && !allowed(&spec.Template) &&
+			allowed(&s.Active().TaskTemplate) && volumes.SettingsOf(v, s.Spec.Name).Move
 	}
 	return t.Resumes == n.ID && placement.Usable(n) && allowed(&spec.Template) || volumes.Stays(v, t) && locator.RanOn(t, n.ID)
 }

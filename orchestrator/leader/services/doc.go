@@ -18,18 +18,18 @@
 //     or started first (handover.go).
 //   - If its volumes move or are replaced, their operation decides when it stops (volumes.go).
 //   - If its node is down, it is shut down only when a successor starts (stranded.go).
-//   - A slot without a wanted task gets a new one if the restart policy allows it.
-//     If the new task has to wait, for the delay of the policy or for its predecessor
-//     to stop, its desired state is ready until then: the task is placed and
-//     prepared, but not started.
-//   - Failures that repeat stretch that delay (backoff.go), and tasks whose health checks fail
-//     are replaced one at a time (health.go).
-//   - While the service is asleep, that task stays prepared (sleep.go).
+//   - A slot without a wanted task gets a new one if the restart policy allows it. If the new task
+//     has to wait, for the delay of the policy or for its predecessor to stop, its desired state is
+//     ready until then. The task is placed and prepared, but not started.
+//   - Repeated failures increase that delay (backoff.go), and tasks whose health checks fail are
+//     replaced one at a time (health.go).
+//   - While the service is asleep, the new task stays prepared (sleep.go).
 //   - A slot whose restart policy allows no further task is finished until the
 //     template changes or the service is scaled down.
 //
-// decide runs three parts, which read the same facts (cycle). The gate lets a new version wait for other services and for its hooks. The
-// reconciler applies the rules above. The updater then replaces outdated tasks. tasklife.Phase shows what one task goes through.
+// decide runs three parts, which read the same state (the type cycle). The gate makes a new version wait for other
+// services and for its hooks. The reconciler applies the rules above. The updater then replaces outdated tasks.
+// tasklife.Phase shows what one task goes through.
 //
 // Two services cannot swap their ports in host mode on one node in one deploy, because each waits for the other. A replica without a node
 // does not keep an update from completing.

@@ -25,7 +25,7 @@ func choosePrimary(s snapshot, d *decision) bool {
 	for _, t := range s.tasks {
 		if t.Claim.Passes && !tasklife.Ended(t) && (!used || !primary.MayClaim(s.view, s.service, t)) {
 			next := *t
-			next.Claim = protocol.Claim{}
+			next.Claim = protocol.PrimaryCheck{}
 			d.update(&next)
 		}
 	}

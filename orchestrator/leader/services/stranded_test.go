@@ -81,7 +81,7 @@ func TestPrimaryWithoutDaemon(t *testing.T) {
 		defer cl.startScheduler()()
 		claim := func(id string) {
 			next := *cl.tasks(func(t *store.Task) bool { return t.ID == id })[0]
-			next.Claim = protocol.Claim{Passes: true, Check: primary.Sum(check)}
+			next.Claim = protocol.PrimaryCheck{Passes: true, Check: primary.Sum(check)}
 			cl.do(func(tx *store.Tx) { tx.Update(&next) })
 			cl.advance(time.Minute)
 		}

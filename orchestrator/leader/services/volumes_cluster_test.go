@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -33,7 +33,7 @@ func runDataCluster(t *testing.T, fn func(cl *dataCluster)) {
 		cl.nodes(3)
 		for _, id := range []string{"n1", "n2", "n3"} {
 			cl.node(id, func(n *store.Node) {
-				n.Description.Hostname, n.Description.Engine.Plugins = id, []swarm.PluginDescription{store.Plugin(feature.VolumeOps)}
+				n.Description.Hostname, n.Description.Engine.Plugins = id, []swarm.PluginDescription{store.Plugin(capability.VolumeOps)}
 			})
 		}
 		defer cl.startScheduler()()

@@ -1,9 +1,11 @@
-// Package kept keeps the logs of a node's ended tasks in compressed files, and searches them together with those of its containers.
+// Package kept archives the logs of a node's ended tasks in compressed files. It searches these files together with the
+// logs of the node's containers.
 //
-// A log is copied in the background as soon as its container has exited, because a user may prune that at any time. If the copy is missing
-// or incomplete when meshd starts or removes the container, it is made again. A search reads the container or the copy, never both.
+// A [Store] copies a log in the background as soon as the container has exited, because a user may prune the container
+// at any time. If the copy is missing or incomplete when meshd starts, or when meshd removes the container, the Store
+// copies the log again. A search reads the container or the copy, never both.
 //
-// Each service has a directory, with service.json and the files that file.go describes. There is no other state.
+// Each service has a directory with service.json and the files that file.go describes. There is no other state.
 package kept
 
 import (

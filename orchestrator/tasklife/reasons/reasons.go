@@ -1,6 +1,8 @@
-// Package reasons has the typed reasons beside the messages of tasks, updates and nodes. Code branches on them, and never on a message.
+// Package reasons defines the typed reasons that accompany the status messages of tasks, updates and nodes. Code
+// branches on a reason, never on the text of a message.
 //
-// Whoever writes a message stores its reason. Earlier versions and Docker's API have only the message, which texts.go reads.
+// Code that writes a message also stores its reason. Earlier versions and Docker's API have only the message, so
+// texts.go derives the reason from the text.
 package reasons
 
 import (

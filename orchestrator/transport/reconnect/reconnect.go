@@ -1,4 +1,5 @@
-// Package reconnect lets a manager that has moved or was restored reconnect the workers that know only former addresses.
+// Package reconnect lets a manager announce its new address after it has moved or was restored from a backup. Workers
+// that know only former manager addresses can then reconnect.
 //
 // The manager connects to the control port of a worker that has no manager. Each side verifies the other's
 // certificate. The manager sends its address, and the node then connects to it as it would to any manager.

@@ -17,13 +17,12 @@
 // (Authorizer), whatever the role in their certificates. This is checked at the start, and twice
 // a second while the request or connection lasts.
 //
-// Anyone can reach the port, so callers may use few resources before their certificate is
-// verified, and a limited amount afterwards. limits.go contains all limits: for connections,
-// streams, bodies, messages, memory and times. The request rate per address is not limited: a
-// container shares the address of its node and could cut the node off from its managers. Instead,
-// handshakes take at most half of the processors (turns.go). Nodes with a certificate are limited
-// individually: the server reads a limited number of bytes per second from each worker, and handlers
-// limit what each node stores with a RateLimiter.
+// Anyone can reach the port, so callers may use few resources before their certificate is verified, and a limited
+// amount afterwards. limits.go contains all limits: for connections, streams, bodies, messages, memory and times. The
+// request rate per address is not limited, because a container shares the address of its node and could cut the node
+// off from its managers. Instead, handshakes take at most half of the processors (turns.go). Nodes with a certificate
+// are limited individually: the server reads a limited number of bytes per second from each worker, and handlers limit
+// what each node stores with a RateLimiter.
 //
 // Handler serves a typed request, OnLeader passes one on to the leader, and AskAll asks many peers (typed.go).
 //

@@ -1,7 +1,8 @@
-// Package database recognises the servers that cannot protect their data directory from a second server in another container.
+// Package database recognises the database servers that cannot protect their data directory from a second server in
+// another container.
 //
-// PostgreSQL's lock file has a process ID, which means nothing in another container, and Redis has no lock. MariaDB, MongoDB and etcd use
-// the kernel's file locks, so they need no row here.
+// PostgreSQL's lock file contains a process ID, which means nothing in another container, and Redis has no lock.
+// MariaDB, MongoDB and etcd use the kernel's file locks, so the package does not need to recognise them.
 package database
 
 import (
@@ -165,8 +166,8 @@ func (m Mounts) Locate(dir string) string {
 	return ""
 }
 
-// Claim says that a task serves Data, a directory that several nodes can reach.
-type Claim struct {
+// DataLock says that a task serves Data, a directory that several nodes can reach.
+type DataLock struct {
 	Server
 	Data string
 	// OwnDisk says that a plugin has mounted a disk of the task's node. Other replicas then mean other data by the same name.
@@ -174,4 +175,4 @@ type Claim struct {
 }
 
 // Sole reports whether a claim also excludes other replicas and services.
-func (c *Claim) Sole() bool { return !c.OwnDisk && c.Name != Locker }
+func (c *DataLock) Sole() bool { return !c.OwnDisk && c.Name != Locker }

@@ -1,10 +1,11 @@
-// Package kept names the volumes that the cluster keeps for a service although its spec does not name them:
+// Package kept builds and parses the names of kept volumes. The cluster creates such a volume for a service whose spec
+// names no volume for its data. For example:
 //
-//	db.1.at.var-lib-postgresql-data   has what slot 1 of the service db has written to an image's VOLUME or an anonymous volume
+//	db.1.at.var-lib-postgresql-data   holds what slot 1 of the service db writes to an image's VOLUME or an anonymous volume
 //	db.bind-mounts                    is empty, and keeps the service on the node where it has written to a bind mount
 //
-// The part after the service and the slot is the key. A name says all about its mount, so it is enough for a service that is deployed
-// again, and for a backup that is restored in another cluster.
+// The part after the service and the slot is called the key. A name fully describes its mount. The name is therefore
+// enough when a service is deployed again, or when a backup is restored in another cluster.
 package kept
 
 import (

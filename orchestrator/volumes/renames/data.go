@@ -1,7 +1,9 @@
-// Package renames protects data when a service, a volume or a stack gets a new name, which to the cluster is another object.
+// Package renames protects data when a user renames a service, a volume or a stack. The cluster sees a renamed object
+// as a new one.
 //
-// Services that one stack file names share their data on purpose. A service that gets the data of one outside its file succeeds that one
-// (record.go), and their tasks never run at the same time (wait.go). empty.go finds the data that a new name leaves behind.
+// Services in the same stack file share their data on purpose. If a service gets the data of a service outside its
+// file, [Record] makes it the successor of that service. [Gate] then ensures that their tasks never run at the same
+// time. [Warnings] finds the data that remains under a former name.
 package renames
 
 import (

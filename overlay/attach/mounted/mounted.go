@@ -1,5 +1,5 @@
-// Package mounted replaces the content of files that containers have mounted, such as /etc/hosts. A container has mounted the inode, so
-// another file in its place would not reach it.
+// Package mounted rewrites files that containers have bind-mounted, such as /etc/hosts. It changes a file in place,
+// because a bind mount refers to the inode. The container would not see a new file at the same path.
 package mounted
 
 import (

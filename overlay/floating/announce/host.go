@@ -1,7 +1,8 @@
-// Package announce puts floating addresses on this machine's devices, announces them, and finds out who else answers for them.
+// Package announce adds floating IPs to this machine's interfaces, announces them on the link, and detects other
+// machines that answer for them.
 //
-// The kernel answers for an address, so that it does not depend on the daemon. The package starts no goroutine: Sense reads the sockets
-// itself, so a reader that was not scheduled cannot look like silence on the link.
+// The kernel answers for an address, so the address does not depend on the daemon. The package starts no goroutine.
+// [Host.Sense] reads the sockets itself, so a delayed reader cannot be mistaken for a link on which no machine answers.
 package announce
 
 import (

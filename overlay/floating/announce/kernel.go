@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
 )
@@ -176,12 +177,14 @@ func add(a netip.Addr, b binding) error {
 
 // awaitUsable waits for the thread of the kernel that activates an IPv6 address, even without duplicate address detection.
 func awaitUsable(a netip.Addr) error {
-	for pause := time.Millisecond; pause < 4*time.Second; pause *= 2 {
+	const attempts = 12 // about four seconds
+	pause := tick.Backoff{Min: time.Millisecond, Max: 2 * time.Second}
+	for range attempts {
 		have, err := link.Addrs()
 		if err == nil && !slices.ContainsFunc(have, func(h link.Addr) bool { return h.Tentative && h.Prefix.Addr() == a }) {
 			return nil
 		}
-		<-time.After(pause)
+		<-time.After(pause.Next())
 	}
 	return fmt.Errorf("address %s stays tentative", a)
 }

@@ -1,6 +1,8 @@
-// Package elect decides which node holds each floating address, without a manager. See overlay/floating/DESIGN.md.
+// Package elect decides which node holds each floating IP, without a manager. overlay/floating/DESIGN.md describes the
+// election.
 //
-// A machine (machine.go) is the pure state machine of one address on one node. Elector runs the machines.
+// The type machine (machine.go) is the pure state machine of one address on one node. An [Elector] runs these state
+// machines.
 //
 //	GOROUTINE        OWNS                                  ENDS
 //	run              the machines; Link.Sense, Link.Probe  its ctx

@@ -135,7 +135,7 @@ func TestElector(t *testing.T) {
 func TestManyNotesFitIntoMessages(t *testing.T) {
 	var notes, got []note
 	for i := range floating.MaxAddresses {
-		notes = append(notes, note{ID: fmt.Sprintf("%025d", i), Phase: holding, Claim: floating.Claim{Node: "a", Term: 1}})
+		notes = append(notes, note{ID: fmt.Sprintf("%025d", i), Phase: holding, Claim: floating.Ownership{Node: "a", Term: 1}})
 	}
 	for _, message := range encode(notes) {
 		got = append(got, decode("a", message)...)

@@ -8,7 +8,7 @@ import (
 
 // tenure is the state of a node that takes or holds the address.
 type tenure struct {
-	claim  floating.Claim
+	claim  floating.Ownership
 	reason string
 	// from is the node that is still handing the address over, and to the one to which this node offers it.
 	from, to string
@@ -24,7 +24,7 @@ type tenure struct {
 	rivalFor, beatenFor, problemFor, cutOffFor, worseFor, outdatedFor, overruledFor ticks
 }
 
-func newTenure(c floating.Claim, from, reason string) tenure {
+func newTenure(c floating.Ownership, from, reason string) tenure {
 	return tenure{claim: c, from: from, reason: reason, rivalAt: never}
 }
 
@@ -122,7 +122,7 @@ func (m *machine) overruled() bool {
 }
 
 // disowned reports whether no other node can be holding the address by a claim.
-func (m *machine) disowned(c floating.Claim) bool {
+func (m *machine) disowned(c floating.Ownership) bool {
 	return !slices.Contains(m.others, c.Node) || m.peers.in(c.Node, standby, fresh)
 }
 

@@ -22,9 +22,9 @@ type machine struct {
 	phase phase
 	job   job
 	// claim names the holder, and top is the newest claim that anybody has made.
-	claim, top floating.Claim
+	claim, top floating.Ownership
 	// spent is what the managers knew at the last release. A request to move that comes with it is out of date.
-	spent  floating.Claim
+	spent  floating.Ownership
 	watch  watch
 	tenure tenure
 
@@ -124,7 +124,7 @@ func (m *machine) entitled(node string) bool {
 }
 
 // follow accepts a claim as that of the holder.
-func (m *machine) follow(c floating.Claim) {
+func (m *machine) follow(c floating.Ownership) {
 	if c.Node != m.claim.Node {
 		m.watch = newWatch(m.now)
 	}
@@ -132,15 +132,15 @@ func (m *machine) follow(c floating.Claim) {
 	m.raise(c)
 }
 
-func (m *machine) raise(c floating.Claim) {
+func (m *machine) raise(c floating.Ownership) {
 	if c.Newer(m.top) {
 		m.top = c
 	}
 }
 
 // bid returns a claim that is newer than all known ones.
-func (m *machine) bid() floating.Claim {
-	m.top = floating.Claim{Node: m.self, Term: m.top.Term + 1}
+func (m *machine) bid() floating.Ownership {
+	m.top = floating.Ownership{Node: m.self, Term: m.top.Term + 1}
 	return m.top
 }
 

@@ -336,7 +336,9 @@ func TestHandover(t *testing.T) {
 func TestUntrustedNotes(t *testing.T) {
 	anywhere.of(3).run(t, "an absurd term", func(w *world, _, _ *node) {
 		for _, n := range w.nodes[:2] {
-			n.m.receive(w.nodes[2].id, note{Seq: math.MaxInt64, Phase: holding, Claim: floating.Claim{Node: w.nodes[2].id, Term: math.MaxUint64}})
+			n.m.receive(w.nodes[2].id, note{
+				Seq: math.MaxInt64, Phase: holding, Claim: floating.Ownership{Node: w.nodes[2].id, Term: math.MaxUint64},
+			})
 		}
 		w.run(8 * sec)
 		w.powerOff(w.route)
@@ -344,7 +346,7 @@ func TestUntrustedNotes(t *testing.T) {
 		w.wantAgreement()
 	})
 	anywhere.of(2).run(t, "not a candidate", func(w *world, holder, _ *node) {
-		holder.m.receive("x", note{Phase: holding, Claim: floating.Claim{Node: "x", Term: 9}})
+		holder.m.receive("x", note{Phase: holding, Claim: floating.Ownership{Node: "x", Term: 9}})
 		w.run(sec)
 		w.wantAtMost(0, 0, 0)
 	})

@@ -36,7 +36,7 @@ type note struct {
 	Phase phase   `json:"p,omitempty"`
 	Fit   fitness `json:"f,omitempty"`
 	// Claim is the sender's own while it takes or holds the address, and otherwise that of the holder.
-	Claim floating.Claim `json:"c,omitzero"`
+	Claim floating.Ownership `json:"c,omitzero"`
 	// Misses says that the holder does not respond to the sender.
 	Misses bool `json:"m,omitempty"`
 	// Lone says that the sender has lately been without a majority of the candidates.

@@ -1,5 +1,6 @@
-// Package bridge has the nftables rules of the driver bridge, which isolate networks on nodes without eBPF.
+// Package bridge writes the nftables rules of the overlay's bridge driver, which isolate networks on nodes without
+// eBPF.
 //
-// The driver is frozen. It keeps its features and gets fixes. A new feature that would need new code here or in package policyfilter
-// refuses such nodes instead, with an error that names the driver.
+// The driver is frozen, which means that it gets fixes but no new features. A feature that would need new code here or
+// in package policyfilter must refuse such nodes instead, with an error that names the driver.
 package bridge

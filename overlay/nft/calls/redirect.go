@@ -1,5 +1,6 @@
-// Package calls has the table in a container's network namespace that sends its calls to the node's HTTP proxy. meshd writes the rules
-// and the destinations, and the proxy says which of those are closed.
+// Package calls manages the nftables table in a container's network namespace that redirects the container's
+// connections to the node's HTTP proxy. meshd writes the rules and the destinations ([Redirect]). The proxy lists the
+// destinations at which no task listens ([SetClosed]), and connections to those are not redirected.
 package calls
 
 import (

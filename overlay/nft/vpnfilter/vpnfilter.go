@@ -1,4 +1,5 @@
-// Package vpnfilter writes the rules inside the gateway for devices; see package vpn.
+// Package vpnfilter writes the nftables rules inside the VPN gateway (package vpn). They decide which tasks and virtual
+// IPs each WireGuard client may reach, and translate the destination addresses.
 package vpnfilter
 
 import (

@@ -1,10 +1,11 @@
 // Package ebpf enforces network policy in two stages of the eBPF data path.
 //
-// The rules decide about the first packet of a connection (bpf/rules.h). Later packets need one lookup in the table of connections
-// (bpf/flows.h). Connections that no rule concerns are not tracked.
+// The programs evaluate the rules for the first packet of a connection (bpf/rules.h). Later packets need one lookup in
+// the connection table (bpf/flows.h). Connections to which no rule applies are not tracked.
 //
-// Only connections and events are pinned. The maps of rules belong to the programs, which stay in the pipeline when the process
-// ends. The next process fills maps of its own before it replaces the programs, so their layout may change with any version.
+// Only the maps for connections and events are pinned. The rule maps belong to the programs, which stay in the pipeline
+// when the process ends. The next process fills maps of its own before it replaces the programs, so their layout may
+// change with any version.
 //
 // # Limits
 //

@@ -1,10 +1,12 @@
-// Package enforce keeps a node's network policy in force, with any policy.Filter.
+// Package enforce applies network policy on a node, with any policy.Filter.
 //
-// A filter decides about new connections. The Enforcer handles all that outlasts a change of the rules: connections that were opened
-// before it, addresses that get another task, and containers that the managers have forgotten but that still run.
+// A filter only decides whether to allow new connections. The [Enforcer] handles everything that outlasts a rule
+// change. That includes connections that were opened before the change, addresses that pass to another task, and
+// containers that still run after the managers have forgotten them.
 //
-// Without a policy no connection is tracked, so the first rule comes into force in two steps. The first tracks new connections but allows them,
-// while the node finds the older ones in the containers' sockets. The second refuses.
+// Without a policy, no connection is tracked, so the first rule takes effect in two steps. In the first step, the
+// filter tracks new connections but allows them, while the node finds the existing connections in the containers'
+// sockets. In the second step, the filter refuses forbidden connections.
 package enforce
 
 import (

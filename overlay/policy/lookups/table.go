@@ -1,12 +1,17 @@
-// Package lookups remembers which addresses the tasks of a node got for outside names, and so enforces rules for DNS names.
+// Package lookups enforces the network policy rules that allow DNS names. It records the addresses to which external
+// names resolved for each task of a node, and allows connections to these addresses.
 //
-// A Table is the gate of the node's resolver (gate.go), and adds its grants to the node's filter (filter.go). It also remembers the
-// lookups of tasks without a policy, so that their first rule cuts no connection that it allows.
+// A [Table] implements dns.Gate for the node's resolver (gate.go), and adds the allowed addresses to the node's policy
+// filter (filter.go). It also records the lookups of tasks without a policy, so that their first rule does not close a
+// connection that it allows.
 //
-// The lookups of a task without a policy do not survive a crash of meshd. Its first rule then ends the connections to those names.
+// # Limits
 //
-// The resolver rewrites the queries of a task with rules, so that task cannot validate DNSSEC. A container that uses the engine's resolver
-// needs a rule for its DNS server, and one with "docker run --add-host" needs a rule for that address.
+//   - The lookups of a task without a policy do not survive a crash of meshd. The task's first rule then closes its
+//     connections to those names.
+//   - The resolver rewrites the queries of a task with rules, so that task cannot validate DNSSEC.
+//   - A container that uses the engine's resolver needs a rule for its DNS server.
+//   - A container that was started with "docker run --add-host" needs a rule for that address.
 package lookups
 
 import (

@@ -1,4 +1,4 @@
-// Package policytest makes up policies, for tests that compare a policy.Filter with policy.Decide.
+// Package policytest generates random policies for tests that compare a policy.Filter with policy.Decide.
 package policytest
 
 import (

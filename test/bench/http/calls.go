@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	nftcalls "github.com/meshd/meshd/overlay/nft/calls"
 )
 
@@ -44,7 +44,7 @@ func redirectCalls(backend string) error {
 	}
 	defer ns.Close()
 	called := netip.AddrPortFrom(netip.MustParseAddr(vip), netip.MustParseAddrPort(backend).Port())
-	return nftcalls.Redirect(ns, []netip.AddrPort{called}, web.CallPort)
+	return nftcalls.Redirect(ns, []netip.AddrPort{called}, routing.CallPort)
 }
 
 // echo answers with the frames of a gRPC server: headers without a length, the message, and trailers that were not announced.

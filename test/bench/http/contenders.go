@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/meshd/meshd/internal/tick"
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 )
 
 // host is the name that all proxies serve. Clients call it by address.
@@ -184,19 +184,23 @@ func (c *contender) serve(ctx context.Context, socket, cert, port string) error 
 	}
 	backend := netip.MustParseAddrPort("127.0.0.1:" + port)
 	called := netip.AddrPortFrom(netip.MustParseAddr(vip), backend.Port())
-	var callers []web.Caller
+	var callers []routing.Caller
 	if c.name == "meshd" { // only one proxy can listen in a caller
 		c.call1, c.call2 = called.String(), called.String()
-		callers = []web.Caller{{Task: "2", Service: "2", Name: "client", Namespace: fmt.Sprintf("/proc/%d/ns/net", os.Getpid()), Calls: []netip.AddrPort{called}}}
+		callers = []routing.Caller{
+			{Task: "2", Service: "2", Name: "client", Namespace: fmt.Sprintf("/proc/%d/ns/net", os.Getpid()), Calls: []netip.AddrPort{called}},
+		}
 	}
-	state, err := json.Marshal(web.State{
+	state, err := json.Marshal(routing.State{
 		Callers: callers,
-		Callees: []web.Callee{{ID: "1", Name: "app", VIP: called.Addr(), Protocols: map[uint16]string{called.Port(): "http"}, Tasks: []web.CalledTask{{
-			Task: web.Task{ID: "1", Name: "app.1", Weight: 1}, Addr: backend.Addr(),
-		}}}},
-		HTTP: []string{c.http}, HTTPS: []string{c.https}, Secrets: map[string][]byte{"cert": pem}, ACME: web.ACME{Directory: web.Off},
-		Services: []web.Service{
-			{ID: "1", Name: "app", Labels: map[string]string{"mesh.http.host": host, "mesh.http.tls": "off", "mesh.http.secure.host": "localhost", "mesh.http.secure.tls": "on", "mesh.http.secure.certificate": "cert"}, Tasks: []web.Task{{
+		Callees: []routing.Callee{{ID: "1", Name: "app", VIP: called.Addr(),
+			Protocols: map[uint16]string{called.Port(): "http"}, Tasks: []routing.CalledTask{{
+				Task: routing.Task{ID: "1", Name: "app.1", Weight: 1}, Addr: backend.Addr(),
+			}}}},
+		HTTP: []string{c.http}, HTTPS: []string{c.https}, Secrets: map[string][]byte{"cert": pem}, ACME: routing.ACME{Directory: routing.Off},
+		Services: []routing.Service{
+			{ID: "1", Name: "app", Labels: map[string]string{"mesh.http.host": host, "mesh.http.tls": "off", "mesh.http.secure.host": "localhost",
+				"mesh.http.secure.tls": "on", "mesh.http.secure.certificate": "cert"}, Tasks: []routing.Task{{
 				ID: "1", Name: "app.1", Weight: 1, Port: backend.Port(), Forwards: map[uint16]netip.AddrPort{backend.Port(): backend},
 			}}},
 		},

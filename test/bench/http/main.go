@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/meshd/meshd/cmd/meshctl/loginproxy"
+	"github.com/meshd/meshd/cmd/meshctl/dashboard"
 )
 
 func main() {
@@ -62,7 +62,7 @@ func run(ctx context.Context) error {
 	if err := redirectCalls(backend); err != nil {
 		return err
 	}
-	if _, _, err := loginproxy.OwnCertificate(filepath.Join(dir, "cert.pem")); err != nil {
+	if _, _, err := dashboard.OwnCertificate(filepath.Join(dir, "cert.pem")); err != nil {
 		return err
 	}
 	all, err := start(ctx, dir, programs{*meshd, *base, *tools, compared}, backend)

@@ -19,7 +19,7 @@ import (
 
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -165,7 +165,7 @@ func describe(name string, cpus int64) swarm.NodeDescription {
 		Platform:  swarm.Platform{OS: "linux", Architecture: "x86_64"},
 		Resources: swarm.Resources{NanoCPUs: cpus * 1e9, MemoryBytes: cpus << 32},
 		Engine: swarm.EngineDescription{EngineVersion: "28.0.0", Plugins: []swarm.PluginDescription{
-			store.Plugin(feature.NetworkPolicy), store.Plugin(feature.EBPF),
+			store.Plugin(capability.NetworkPolicy), store.Plugin(capability.EBPF),
 		}},
 	}, "0.1.0")
 }

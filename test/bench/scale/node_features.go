@@ -7,9 +7,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/demand"
+	"github.com/meshd/meshd/meshd/features/scaling/demand"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // stampVolumes reports and stamps the volumes of running tasks as agents do. Those of a real cluster began at different times.
@@ -62,7 +61,7 @@ func volumeOf(a assignment) *protocol.Volume {
 	if len(a.Volumes) == 0 {
 		return nil
 	}
-	return &protocol.Volume{Name: a.Volumes[0].Name, Mark: mark.New()}
+	return &protocol.Volume{Name: a.Volumes[0].Name, Mark: protocol.NewVolumeID()}
 }
 
 // reportDemand says that no service is used. After commandLoad, every tenth node has connections to all of them.

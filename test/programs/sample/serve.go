@@ -184,6 +184,14 @@ func newHandler(chats *chats) http.Handler {
 	mux.HandleFunc("GET /chat", chats.serve)
 	mux.HandleFunc("POST /sick", func(http.ResponseWriter, *http.Request) { sick.Store(true) })
 	mux.HandleFunc("POST /well", func(http.ResponseWriter, *http.Request) { sick.Store(false) })
+	// GET /drip spreads its response over a second. Unlike one that waits for /slow, its client notices a cut connection.
+	mux.HandleFunc("GET /drip", func(w http.ResponseWriter, _ *http.Request) {
+		for range 10 {
+			time.Sleep(100 * time.Millisecond)
+			fmt.Fprint(w, ".")
+			_ = http.NewResponseController(w).Flush() // the client reports a broken connection
+		}
+	})
 	// GET /slow?for=2s answers after that time. An update must not interrupt such a request.
 	mux.HandleFunc("GET /slow", func(w http.ResponseWriter, r *http.Request) {
 		wait, err := time.ParseDuration(r.URL.Query().Get("for"))

@@ -38,23 +38,37 @@ func folderRules() []folderRule {
 		{"certs", nil, "cryptography without dependencies can be reviewed separately"},
 		{"orchestrator/liveness", []string{"certs", "orchestrator/protocol", "orchestrator/transport/rpc", "orchestrator/store", "orchestrator/tasklife"}, "whether a node is alive does not depend on what it is sent or runs"},
 		{"orchestrator", []string{"certs", "overlay/floating", "overlay/hostroute", "overlay/policy", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/wellknown"}, "the control plane does not handle links, packets or resolvers; floating, hostroute and policy are pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only knows sockets, and wellknown only names ports"},
-		{"meshd/web/proxy", []string{"meshd/web", "orchestrator/label", "overlay/nft/calls"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
-		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label"}, "certificates are for host names, whatever is served there"},
-		{"meshd/web/route", []string{"meshd/web", "orchestrator/label", "orchestrator/label/redact"}, "routes are found by pure functions, which the API, the plan, meshctl and the proxy share"},
-		{"meshd/plan", []string{"meshd/web", "orchestrator", "overlay", "dns", "ipvs"}, "the plan is a pure function from cluster state to the state of the data plane"},
-		{"meshd/api/spec", []string{"meshd/access/owner", "meshd/api/fault", "meshd/api/lookup", "meshd/api/wire", "meshd/plan", "meshd/web", "orchestrator", "overlay"}, "requests are validated by pure functions"},
+		{"meshd/features/web/proxy", []string{
+			"meshd/routing", "meshd/features/web", "orchestrator/label", "overlay/nft/calls",
+		}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
+		{"meshd/features/web/certificates", []string{"meshd/routing", "orchestrator/label"},
+			"certificates are for host names, whatever is served there"},
+		{"meshd/routing/route", []string{
+			"meshd/routing", "orchestrator/label", "orchestrator/label/redact",
+		}, "routes are found by pure functions, which the API, the plan, meshctl and the proxy share"},
+		{"meshd/plan", []string{"meshd/routing", "orchestrator", "overlay", "dns", "ipvs"},
+			"the plan is a pure function from cluster state to the state of the data plane"},
+		{"meshd/api/spec", []string{
+			"meshd/access/owner", "meshd/api/fault", "meshd/api/lookup", "meshd/api/wire", "meshd/plan", "meshd/routing", "orchestrator", "overlay",
+		}, "requests are validated by pure functions"},
 		{"meshd/api/view", []string{"meshd/api/lookup", "meshd/api/spec", "meshd/api/wire", "meshd/report", "orchestrator", "overlay"}, "responses are composed by pure functions"},
 		{"meshd", []string{"orchestrator", "overlay", "dns", "ipvs", "certs"}, "the daemon may use every part, but no main package and no test code"},
 		{"cmd/meshctl/rollout", []string{"meshd/report", "orchestrator"}, "a deploy is judged by the control plane's own rules for tasks and nodes"},
-		{"cmd/meshctl/compose", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/limits", "orchestrator/label/order", "orchestrator/label/publish", "orchestrator/placement", "orchestrator/protocol", "orchestrator/store", "orchestrator/tasklife", "orchestrator/volumes"}, "depends_on and pre_start become labels in the format that the leader parses"},
-		{"cmd/meshctl/images", []string{"cmd/meshctl", "meshd/report", "orchestrator/images/transfer"}, "a laptop sends images in the same form as a node"},
-		{"cmd/meshctl/forwarder", []string{"cmd/meshctl", "meshd/forward"}, "a laptop passes connections on in the same form as a node"},
+		{"cmd/meshctl/compose", []string{
+			"cmd", "meshd", "orchestrator/label", "orchestrator/limits", "orchestrator/placement", "orchestrator/protocol",
+			"orchestrator/store", "orchestrator/tasklife", "orchestrator/volumes",
+		}, "depends_on and pre_start become labels in the format that the leader parses"},
+		{"cmd/meshctl/images", []string{
+			"cmd/meshctl", "meshd/api/endpoint", "meshd/features/images/imagesapi", "meshd/report", "orchestrator/images/transfer",
+		}, "a laptop sends images in the same form as a node"},
+		{"cmd/meshctl/forward", []string{"cmd/meshctl", "meshd/features/forward/forwardapi"},
+			"a laptop passes connections on in the same form as a node"},
 		{"cmd/meshctl/dockercmd", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/label/publish"}, "lists read the addresses of a port as nodes do"},
 		{"cmd/meshctl/nodes", []string{"cmd", "meshd", "orchestrator/label", "orchestrator/placement", "orchestrator/store",
 			"orchestrator/tasklife", "orchestrator/volumes"},
 			"before an upgrade, it reads labels as the new version will"},
 		{"cmd/meshctl/oneoff", []string{"cmd/meshctl", "meshd/report", "orchestrator/store"}, "a client renews the lease that the store defines"},
-		{"cmd/meshctl/projects", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/store", "orchestrator/tasklife"},
+		{"cmd/meshctl/compose/projects", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/store", "orchestrator/tasklife"},
 			"it polls the API, and reads dependencies as the leader does"},
 		{"cmd", []string{"meshd", "orchestrator/label"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
 		{"examples", nil, "applications do not depend on the platform that they run on"},
@@ -96,20 +110,31 @@ func libraryRules() []libraryRule {
 		{"github.com/hashicorp/raft-boltdb", []string{"orchestrator/consensus"}, "only consensus depends on the log's format on disk"},
 		{"github.com/hashicorp/memberlist", []string{"overlay/gossip"}, "its callbacks run under its locks, which only one package should have to handle"},
 		{
-			"github.com/miekg/dns", []string{"dns", "meshd/web/certificates", "test/programs/sample", "test/suites/docs/internet"},
+			"github.com/miekg/dns", []string{"dns", "meshd/features/web/certificates", "test/programs/sample", "test/suites/docs/internet"},
 			"messages are parsed and limited in one place; certificates for wildcards need updates of DNS zones",
 		},
-		{"github.com/moby/moby/client", []string{"orchestrator/agent/runner", "orchestrator/images", "orchestrator/volumes/backups/pause", "cmd/meshctl", "test"}, "only the runner, the transfer of images and the process that pauses containers control the engine; meshctl and the lab are clients of meshd"},
-		{"github.com/prometheus/client_golang", []string{"meshd/observe", "meshd/web/measure", "meshd/web/proxy"},
+		{
+			"github.com/moby/moby/client", []string{
+				"orchestrator/agent/runner", "orchestrator/images",
+				"meshd/features/backups/snapshots", "meshd/features/compose/takeover", "cmd/meshctl", "test",
+			}, "only the runner, the transfer of images, backups and take-overs control the engine; meshctl and the lab are clients of meshd",
+		},
+		{"github.com/prometheus/client_golang", []string{
+			"meshd/observe", "meshd/api/apitest", "meshd/routing/measure", "meshd/features/web/proxy",
+		},
 			"each process reads the metrics from its parts, which only count"},
-		{"github.com/caddyserver/certmagic", []string{"meshd/web/certificates", "meshd/web/proxy", "meshd/web/storage", "cmd/meshd-http"}, "one package orders certificates, one stores them"},
-		{"github.com/wneessen/go-mail", []string{"meshd/notify/send"}, "one package sends messages"},
-		{"github.com/quic-go/quic-go", []string{"meshd/web/proxy"}, "only the HTTP proxy speaks HTTP/3"},
-		{module + "/meshd/web/proxy", []string{"cmd/meshd-http", "meshd/web/proxy"}, "nodes that serve no HTTP do not load the proxy's code"},
+		{"github.com/caddyserver/certmagic", []string{
+			"meshd/features/web/certificates", "meshd/features/web/proxy", "meshd/features/web/storage", "cmd/meshd-http",
+		}, "one package orders certificates, one stores them"},
+		{"github.com/wneessen/go-mail", []string{"meshd/features/alerts/send"}, "one package sends messages"},
+		{"github.com/quic-go/quic-go", []string{"meshd/features/web/proxy"}, "only the HTTP proxy speaks HTTP/3"},
+		{module + "/meshd/features/web/proxy", []string{"cmd/meshd-http", "meshd/features/web/proxy"},
+			"nodes that serve no HTTP do not load the proxy's code"},
 		{"github.com/compose-spec/compose-go", []string{"cmd/meshctl/compose"}, "one package knows the formats of stack files"},
-		{"github.com/moby/buildkit", []string{"cmd/meshctl/builder"}, "the engine builds; one package is its client"},
-		{"filippo.io/age", []string{"meshd/backup", "cmd/meshctl/importer"}, "one package knows the format of backups; the other encrypts what it keeps nowhere"},
-		{"github.com/minio", []string{"orchestrator/filestore"}, "one package knows object stores"},
+		{"github.com/moby/buildkit", []string{"cmd/meshctl/compose/builder"}, "the engine builds; one package is its client"},
+		{"filippo.io/age", []string{"meshd/features/backups/cluster", "cmd/meshctl/importer"},
+			"one package knows the format of backups; the other encrypts what it keeps nowhere"},
+		{"github.com/minio", []string{"meshd/features/backups/filestore"}, "one package knows object stores"},
 		{"github.com/docker/cli", []string{"cmd/meshctl"}, "the daemon must not depend on a command-line program"},
 	}
 }
@@ -152,6 +177,9 @@ func TestRules(t *testing.T) {
 		{file{folder: "meshd", imports: []string{module + "/cmd/meshd"}}, 1, 0},
 		{file{folder: "dns", imports: []string{module + "/test/support/eventually"}}, 1, 0},
 		{file{folder: "helpers"}, 1, 0},
+		{file{folder: "meshd/manager", imports: []string{module + "/meshd/features/floating"}}, 1, 0},
+		{file{folder: "meshd/selftest", imports: []string{module + "/meshd/features/web/launch"}}, 1, 0},
+		{file{folder: "meshd", imports: []string{module + "/meshd/features/floating"}}, 0, 0},
 		{file{folder: "overlay", imports: []string{"github.com/vishvananda/netlink/nl"}}, 0, 1},
 		{file{folder: "overlay", test: true, imports: []string{"github.com/vishvananda/netlink"}}, 0, 0},
 		{file{folder: "meshd", imports: []string{"github.com/hashicorp/raft-boltdb/v2"}}, 0, 1},
@@ -181,17 +209,62 @@ func folderProblems(f file) []string {
 		if withinAny(folder, common) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue
 		}
-		if f.test && f.folder == "cmd/meshctl" && withinAny(folder, []string{"orchestrator/store", "orchestrator/protocol/feature"}) {
+		if f.test && f.folder == "cmd/meshctl" && withinAny(folder, []string{"orchestrator/store", "orchestrator/protocol/capability"}) {
 			continue // they prepare the state of their server
 		}
 		if f.path == "ipvs/ebpf/example_test.go" && folder == "overlay" {
 			continue // it shows how a program connects the two
+		}
+		if ours && within(folder, features) && !mayImportFeatures(f) {
+			problems = append(problems, f.path+" imports "+folder+": the core imports no feature; add a hook to meshd/feature")
+			continue
 		}
 		if ours && !withinAny(folder, append(rule.may, rule.folder, base)) {
 			problems = append(problems, f.path+" imports "+folder+": "+rule.reason)
 		}
 	}
 	return problems
+}
+
+// features is the folder with one folder for each feature.
+const features = "meshd/features"
+
+// mayImportFeatures reports whether a file is outside of the core. Tests and their helpers may use the whole daemon.
+func mayImportFeatures(f file) bool {
+	return f.folder == "meshd" || withinAny(f.folder, []string{features, "cmd", "test"}) ||
+		within(f.folder, "meshd") && (f.test || isTestHelper(f.folder))
+}
+
+func isTestHelper(folder string) bool {
+	return strings.HasSuffix(folder, "test") && folder != "meshd/selftest"
+}
+
+// featureBases lists the features that a feature builds on.
+var featureBases = map[string][]string{
+	"access":    {"devices"},
+	"backups":   {"volumes"},
+	"dashboard": {"floating", "volumes"},
+	"forward":   {"scaling"},
+	"volumes":   {"floating"},
+}
+
+func TestFeaturesImportOnlyTheirBases(t *testing.T) {
+	featureOf := func(folder string) string {
+		rest, found := strings.CutPrefix(folder, features+"/")
+		if !found {
+			return ""
+		}
+		name, _, _ := strings.Cut(rest, "/")
+		return name
+	}
+	for _, f := range goFiles(t) {
+		for _, imported := range f.imports {
+			own, other := featureOf(f.folder), featureOf(strings.TrimPrefix(imported, module+"/"))
+			if !f.test && own != "" && other != "" && other != own && !slices.Contains(featureBases[own], other) {
+				t.Errorf("%s imports the feature %s, which is not among its bases", f.path, other)
+			}
+		}
+	}
 }
 
 func libraryProblems(f file) []string {

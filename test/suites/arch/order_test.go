@@ -1,7 +1,6 @@
 package arch
 
 import (
-	"slices"
 	"strings"
 	"testing"
 )
@@ -9,11 +8,11 @@ import (
 // orders lists the folders of meshd and orchestrator from the bottom up. A folder may import only those before it. The longest entry that
 // matches counts, and one with a slash at its end matches only what is below that folder.
 var orders = map[string]string{
-	"meshd": `report forward backup web plan access observe host doctor setup dataplane floating problems notify dashboard api
-		manager node membership selftest`,
-	"orchestrator": `protocol/feature tasklife/reasons volumes/mark volumes/database placeholder label label/cron protocol store
-		tasklife limits placement control transport filestore volumes label/publish migrate label/ journal logs images fence floating demand
-		liveness absence leader volumes/backups volumes/health stats consensus deploy admission dispatcher agent`,
+	"meshd": `access api/endpoint report routing plan access/ observe host doctor setup dataplane api/fault api/wire api/lookup api/member
+		check problems api/ feature api/doctor api manager node membership selftest features`,
+	"orchestrator": `protocol/capability tasklife/reasons volumes/database placeholder label label/cron protocol store
+		tasklife limits placement control transport volumes label/publish migrate label/ journal logs images fence
+		liveness absence leader volumes/schedule stats consensus deploy admission dispatcher agent`,
 }
 
 // rank returns the place of a package in an order, or -1.
@@ -30,7 +29,7 @@ func rank(top, folder string) int {
 
 func orderProblems(f file) (problems []string) {
 	top, _, below := strings.Cut(f.folder, "/")
-	if !below || orders[top] == "" || f.test || strings.HasSuffix(f.folder, "test") && slices.Contains(f.imports, "testing") {
+	if !below || orders[top] == "" || f.test || isTestHelper(f.folder) {
 		return nil
 	}
 	own := rank(top, f.folder)
@@ -51,7 +50,7 @@ func TestFoldersKeepTheirOrder(t *testing.T) {
 			t.Error(problem)
 		}
 	}
-	for _, f := range []file{{folder: "meshd/problems/judge", imports: []string{module + "/meshd/api/spec"}}, {folder: "orchestrator/new"}} {
+	for _, f := range []file{{folder: "meshd/problems/checks", imports: []string{module + "/meshd/api/spec"}}, {folder: "orchestrator/new"}} {
 		if len(orderProblems(f)) != 1 {
 			t.Errorf("the order allows %+v", f)
 		}

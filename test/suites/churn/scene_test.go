@@ -17,9 +17,9 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/labtest"
 	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/probe"
-	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var labName = labname.Of("churn")
@@ -46,12 +46,7 @@ const (
 // quiet contains the nodes with clients in containers. No step affects them.
 var quiet = []string{"node1", "node2"}
 
-func TestMain(m *testing.M) {
-	if code, ran := lab.Reexec(); ran {
-		os.Exit(code)
-	}
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { os.Exit(labtest.Run(m)) }
 
 // scene is a cluster with running clients.
 type scene struct {
@@ -92,18 +87,9 @@ func newScene(ctx context.Context, t *testing.T, bin, algorithm string) *scene {
 }
 
 func (s *scene) up(bin string) error {
-	if err := labname.Clear(s.ctx, labName); err != nil {
-		return err
-	}
-	s.t.Cleanup(func() {
-		repairs.Check(s.t, labName)
-		if s.t.Failed() {
-			s.showLogs()
-			s.t.Logf("errors:\n%s", strings.Join(s.failures, "\n"))
-		}
-		if err := lab.Down(context.Background(), labName, os.Stderr); err != nil {
-			s.t.Error(err)
-		}
+	labtest.Reserve(s.t, labName, os.Stderr, func() {
+		labtest.LogWarnings(s.t, labName, 80)
+		s.t.Logf("errors:\n%s", strings.Join(s.failures, "\n"))
 	})
 	var err error
 	o := lab.Options{Name: labName, Nodes: 4, Managers: 3, Meshd: filepath.Join(bin, "meshd"), Progress: os.Stderr}
@@ -122,20 +108,6 @@ func (s *scene) up(bin string) error {
 		s.hosts[n.ID], s.ids[n.Description.Hostname] = n.Description.Hostname, n.ID
 	}
 	return err
-}
-
-// showLogs prints the warnings of all daemons, since the log files are removed.
-func (s *scene) showLogs() {
-	logs, _ := filepath.Glob(filepath.Join("/run/meshd", labName, "*", "meshd.log"))
-	for _, l := range logs {
-		text, _ := os.ReadFile(l)
-		lines := strings.Split(string(text), "\n")
-		for _, line := range lines[max(0, len(lines)-80):] {
-			if strings.Contains(line, "level=WARN") || strings.Contains(line, "level=ERROR") {
-				s.t.Logf("%s: %s", filepath.Base(filepath.Dir(l)), line)
-			}
-		}
-	}
 }
 
 func (s *scene) deploy() error {

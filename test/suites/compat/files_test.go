@@ -20,7 +20,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/cmd/meshctl/loginproxy"
+	"github.com/meshd/meshd/cmd/meshctl/dashboard"
 	"github.com/meshd/meshd/meshd/access/credential"
 	"github.com/meshd/meshd/meshd/host/firewall"
 	"github.com/meshd/meshd/meshd/host/ports"
@@ -150,11 +150,11 @@ func TestDashboardFiles(t *testing.T) {
 }
 
 func (r recording) testDashboard(t *testing.T) {
-	_, fingerprint, err := loginproxy.OwnCertificate(r.path("meshctl/dashboard/certificate.pem"))
+	_, fingerprint, err := dashboard.OwnCertificate(r.path("meshctl/dashboard/certificate.pem"))
 	if want := r.text("printed/dashboard-fingerprint"); err != nil || fingerprint != want {
 		t.Errorf("the certificate has the fingerprint %s, want %s: %v", fingerprint, want, err)
 	}
-	users := loginproxy.UsersIn(r.path("meshctl/dashboard"))
+	users := dashboard.UsersIn(r.path("meshctl/dashboard"))
 	list := "USER ROLE"
 	for _, u := range must(users.List()) {
 		list += fmt.Sprintf(" %s %s", u.Name, strings.TrimSuffix(string(u.Role)+" of "+u.Stacks, " of "))
@@ -166,7 +166,7 @@ func (r recording) testDashboard(t *testing.T) {
 	body := strings.NewReader(fmt.Sprintf(`{"user":"ann","password":%q}`, password))
 	login, w := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://localhost/session", body), httptest.NewRecorder()
 	login.Header = http.Header{"X-Meshd-Dashboard": {"1"}, "Origin": {"http://localhost"}, "Content-Type": {"application/json"}}
-	loginproxy.New(loginproxy.Config{Users: users, Dial: noCluster, Log: quiet}).ServeHTTP(w, login)
+	dashboard.New(dashboard.Config{Users: users, Dial: noCluster, Log: quiet}).ServeHTTP(w, login)
 	if w.Code != http.StatusOK {
 		t.Errorf("the login has status %d: %s", w.Code, w.Body)
 	}

@@ -21,22 +21,24 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/certs/certstest"
+	"github.com/meshd/meshd/meshd"
 	"github.com/meshd/meshd/meshd/api"
+	"github.com/meshd/meshd/meshd/feature"
+	"github.com/meshd/meshd/meshd/features/alerts"
+	"github.com/meshd/meshd/meshd/features/volumes/disk"
+	"github.com/meshd/meshd/meshd/features/volumes/disk/disktest"
 	"github.com/meshd/meshd/meshd/manager"
 	"github.com/meshd/meshd/meshd/node"
-	"github.com/meshd/meshd/meshd/notify"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
-	"github.com/meshd/meshd/orchestrator/volumes/disk/disktest"
 	"github.com/meshd/meshd/overlay/wellknown"
 	"github.com/meshd/meshd/overlay/wireguard"
 	"github.com/meshd/meshd/test/support/eventually"
@@ -178,9 +180,9 @@ func (m *machine) start(network *rpctest.Network) {
 	if m.keeper.Identity().Role == certs.RoleManager {
 		managers = []swarm.Peer{{NodeID: rec.NodeID, Addr: rec.AdvertiseAddr.String()}}
 		m.manager = must(manager.Open(manager.Config{
-			NodeID: rec.NodeID, ListenAddr: rec.AdvertiseAddr.String(), Addr: rec.AdvertiseAddr.String(), Managers: rec.Managers,
+			Features: features(),
+			NodeID:   rec.NodeID, ListenAddr: rec.AdvertiseAddr.String(), Addr: rec.AdvertiseAddr.String(), Managers: rec.Managers,
 			RaftDir: m.dir.Raft(), Keeper: m.keeper, Vault: m.vault, Client: client, Network: host, Version: version, Logger: m.log,
-			OpenChannel:  func(string) (notify.Target, error) { return nil, errors.New("tests send no messages") },
 			HostResponds: func(context.Context, netip.Addr) bool { return false },
 		}))
 		run(m.manager.Run)
@@ -221,7 +223,7 @@ func (m *machine) Manager() (api.Control, bool) { return m.manager, m.manager !=
 func (m *machine) get(path string) []byte {
 	m.t.Helper()
 	w := httptest.NewRecorder()
-	server := api.New(api.Config{Node: m, Engine: m.file("no-engine.sock"), Logger: m.log})
+	server := api.New(api.Config{Node: m, Features: features(), Engine: m.file("no-engine.sock"), Logger: m.log})
 	server.ServeHTTP(w, httptest.NewRequestWithContext(m.t.Context(), http.MethodGet, path, nil))
 	if w.Code != http.StatusOK {
 		m.t.Errorf("%s: status %d: %s", path, w.Code, w.Body)
@@ -302,7 +304,7 @@ const version = "1.2.3"
 
 func describe(hostname string) swarm.NodeDescription {
 	d := swarm.NodeDescription{Hostname: hostname, Platform: swarm.Platform{OS: "linux", Architecture: "x86_64"}}
-	d.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.NetworkPolicy), store.Plugin(feature.VolumeOps)}
+	d.Engine.Plugins = []swarm.PluginDescription{store.Plugin(capability.NetworkPolicy), store.Plugin(capability.VolumeOps)}
 	return store.WithVersion(d, version)
 }
 
@@ -320,4 +322,9 @@ func (e *engine) Volumes(context.Context) (out []protocol.Volume, changed <-chan
 		}
 	}
 	return out, nil, nil
+}
+
+func features() feature.List {
+	refuse := func(string) (alerts.Target, error) { return nil, errors.New("tests send no messages") }
+	return meshd.Machine{Alerts: alerts.Machine{Open: refuse}}.Features()
 }

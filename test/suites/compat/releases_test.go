@@ -22,16 +22,16 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/backup"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/backups/backupsapi"
+	"github.com/meshd/meshd/meshd/features/backups/cluster"
+	"github.com/meshd/meshd/meshd/features/backups/restic"
+	"github.com/meshd/meshd/meshd/features/backups/target"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/transport/bulk"
 	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/restic"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 	"github.com/meshd/meshd/test/support/need"
 	"github.com/meshd/meshd/test/support/stored"
 )
@@ -290,7 +290,7 @@ func (r recording) checkHidden(t *testing.T, m *machine) {
 // TestBackups restores the backup of the swarm on a new machine.
 func TestBackups(t *testing.T) {
 	eachRecording(t, "swarm.backup", func(t *testing.T, r recording) {
-		decrypted := must(backup.Decrypt(bytes.NewReader(r.read("swarm.backup.age")), must(backup.WithPassphrase(password))))
+		decrypted := must(cluster.Decrypt(bytes.NewReader(r.read("swarm.backup.age")), must(cluster.WithPassphrase(password))))
 		file := must(io.ReadAll(decrypted))
 		at(t, r.time, func(t *testing.T) {
 			s := readBackup(t, file)
@@ -313,7 +313,7 @@ func TestBackups(t *testing.T) {
 // readBackup reads a backup, and checks that the store has all its values.
 func readBackup(t *testing.T, file []byte) *store.Store {
 	t.Helper()
-	_, s, err := backup.Read(bytes.NewReader(file))
+	_, s, err := cluster.Read(bytes.NewReader(file))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -330,7 +330,7 @@ func TestVolumeBackups(t *testing.T) {
 		server := target.New(target.Config{
 			NodeID: "leader", Store: s, Proposer: s.Local(), Confirm: func(context.Context) error { return nil }, Log: quiet,
 		})
-		reported := answer[[]report.VolumeBackup](r, report.VolumeBackupsPath)[0]
+		reported := answer[[]backupsapi.VolumeBackup](r, backupsapi.List.Path)[0]
 		var path string
 		s.View(func(v *store.View) { path = v.Repositories()[0].Key() })
 		grant := must(server.Grant(t.Context(), path, "node", target.Read))

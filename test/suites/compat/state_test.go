@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/meshd/features/backups/cluster"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
@@ -95,7 +95,7 @@ func testBackup(t *testing.T, fixture string, level store.Level, verify func(*te
 	m := restore(t, read(must(os.ReadFile(fixture+"swarm.backup")), level))
 	m.awaitLevel(store.Capability)
 	var file bytes.Buffer
-	check(backup.Write(&file, m.manager.Store(), version))
+	check(cluster.Write(&file, m.manager.Store(), version))
 	read(file.Bytes(), store.Capability)
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/support/labtest"
 )
 
 // differences has the rows of the manual's table. Each turns what Compose shows into what meshd must show. Deleted facts are not compared.
@@ -67,7 +69,7 @@ func (s side) revive(v *service) result {
 
 func TestManualListsTheDifferences(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/differences.md")
-	must(t, err)
+	labtest.Must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## Differences from Compose\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	_, rows, _ := strings.Cut(section, "---|\n")

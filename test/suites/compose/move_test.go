@@ -173,3 +173,30 @@ func (m *move) check(when string, s side) {
 	}
 	patiently().True(m.t, "the site serves "+when, func() bool { return strings.Contains(s.site.get(s.nodes[0], 8080, "/?rest_route=/"), "Blog") })
 }
+
+// TestGrowAndGoBack follows the README: a take-over, a second server, a move of a volume, and the way back.
+func TestGrowAndGoBack(t *testing.T) {
+	s := newSite(t, 2)
+	s.load("store:1")
+	first, second := s.nodes[0], s.nodes[1]
+	m := &move{t: t, compose: side{s, s.nodes, byCompose, "blog"}, mesh: side{s, s.nodes, inPlace, "blog"}}
+	m.images = map[string]string{"db": "store:1", "queue": "store:1"}
+	m.compose.save("compose.yaml", smallProject)
+	m.compose.up().must(t)
+	m.write(m.compose)
+	m.mesh.up("--take-over").must(t)
+	s.join(s.nodes[1:])
+
+	for _, to := range []node{second, first} {
+		s.on(first, meshctl(), "volume", "move", "blog_queue", "--to", to.Name)
+		m.check("after the move to "+to.Name, m.mesh)
+		if at := s.on(first, meshctl(), "service", "ps", "-f", "desired-state=running", "--format", "{{.Node}}", "blog_queue"); at != to.Name {
+			t.Fatalf("queue runs on %q, want %s", at, to.Name)
+		}
+		m.write(m.mesh)
+	}
+
+	m.mesh.compose("down").must(t)
+	m.compose.compose("up", "-d").must(t)
+	m.check("back under Compose", m.compose)
+}

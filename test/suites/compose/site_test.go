@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"bytes"
 	"context"
 	"flag"
 	"fmt"
@@ -21,8 +20,8 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/labtest"
 	"github.com/meshd/meshd/test/support/need"
-	"github.com/meshd/meshd/test/support/repairs"
 )
 
 var (
@@ -30,27 +29,15 @@ var (
 	patienceFlag = flag.Duration("compose.patience", time.Minute, "limit of each wait; a command may take three times as long")
 )
 
-func TestMain(m *testing.M) {
-	if code, ran := lab.Reexec(); ran {
-		os.Exit(code)
-	}
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { os.Exit(labtest.Run(m)) }
 
 func patiently() eventually.Poll { return eventually.Within(*patienceFlag).Every(time.Second) }
 
 func meshctl() string { return filepath.Join(*binFlag, "meshctl") }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // site is a lab in which each machine has its own disk.
 type site struct {
-	*lab.Lab
+	*labtest.Lab
 	t     testing.TB
 	nodes []node
 	srv   string // the path at which each machine sees its disk
@@ -76,28 +63,17 @@ exec %[4]q/meshd "$@"
 func newSite(t testing.TB, nodes int) *site {
 	need.Lab(t)
 	need.Full(t)
-	dir, name := t.TempDir(), labname.Of("compose")
+	dir := t.TempDir()
 	s := &site{t: t, srv: filepath.Join(dir, lab.Client)}
-	must(t, os.Mkdir(s.srv, 0o755))
+	labtest.Must(t, os.Mkdir(s.srv, 0o755))
 	// meshd is the first program of a node, so its engine finds the disk after each boot.
 	boot := fmt.Sprintf(bootScript, dir, s.srv, need.Path("build/registry/usr/bin/docker-registry"), *binFlag)
 	registry := fmt.Sprintf("{version: 0.1, storage: {filesystem: {rootdirectory: %q}}, http: {addr: '127.0.0.1:5000'}}", dir+"/registry")
-	must(t, os.WriteFile(dir+"/registry.yaml", []byte(registry), 0o644))
-	must(t, os.WriteFile(dir+"/boot", []byte(boot), 0o755))
-	must(t, labname.Clear(t.Context(), name))
-	t.Cleanup(func() {
-		repairs.Check(t, name)
-		must(t, lab.Down(context.Background(), name, nil))
-	})
-	var err error
-	s.Lab, err = lab.Up(t.Context(), lab.Options{Name: name, Nodes: nodes, Bare: true, EngineBridge: true, Meshd: dir + "/boot"})
-	must(t, err)
-	infos, err := s.Ls(t.Context())
-	must(t, err)
-	for _, info := range infos {
-		engine, err := s.EngineClient(info.Name)
-		must(t, err)
-		s.nodes = append(s.nodes, node{info, engine})
+	labtest.Must(t, os.WriteFile(dir+"/registry.yaml", []byte(registry), 0o644))
+	labtest.Must(t, os.WriteFile(dir+"/boot", []byte(boot), 0o755))
+	s.Lab = labtest.Start(t, lab.Options{Name: labname.Of("compose"), Nodes: nodes, Bare: true, EngineBridge: true, Meshd: dir + "/boot"}, nil)
+	for _, info := range s.Nodes(t) {
+		s.nodes = append(s.nodes, node{info, s.EngineAPI(t, info.Name)})
 	}
 	s.on(s.nodes[0], meshctl(), "swarm", "init", "--advertise-addr", s.nodes[0].Address)
 	return s
@@ -170,14 +146,14 @@ func (r result) must(t testing.TB) string {
 func (s *site) run(machine, dir, socket string, argv ...string) result {
 	ctx, cancel := context.WithTimeout(s.t.Context(), *patienceFlag*3)
 	defer cancel()
-	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, "env", append([]string{"-C", filepath.Join(s.srv, dir), "DOCKER_HOST=unix://" + socket}, argv...)...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.srv + "/home", "SRV=" + s.srv, "GOGC=400"}
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, 10*time.Second
-	if err := s.Exec(machine, cmd); cmd.ProcessState.ExitCode() < 0 {
-		fmt.Fprintln(&stderr, err, ctx.Err())
+	cmd.WaitDelay = 10 * time.Second
+	stdout, stderr, err := s.Output(machine, cmd)
+	if cmd.ProcessState.ExitCode() < 0 {
+		stderr += fmt.Sprintln(err, ctx.Err())
 	}
-	return result{cmd.ProcessState.ExitCode(), strings.TrimSpace(stdout.String()), stderr.String()}
+	return result{cmd.ProcessState.ExitCode(), strings.TrimSpace(stdout), stderr}
 }
 
 // on runs a command that must succeed on a node, and returns its output.
@@ -191,13 +167,7 @@ const noResponse = "no response"
 
 // get calls a port of a node from the lab's client machine.
 func (s *site) get(n node, port int, path string) string {
-	dial := func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
-		err = lab.InNetns(s.Name()+"-"+lab.Client, func() error {
-			conn, err = new(net.Dialer).DialContext(ctx, network, addr)
-			return err
-		})
-		return conn, err
-	}
+	dial := labtest.NetnsOf(s.Name(), lab.Client).DialContext
 	c := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 5 * time.Second}
 	resp, err := c.Get("http://" + net.JoinHostPort(n.Address, fmt.Sprint(port)) + path)
 	if err != nil {

@@ -1,14 +1,13 @@
 package dashboard
 
 import (
-	"net"
 	"net/http"
 	"strings"
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/meshd/access/sso/ssotest"
+	"github.com/meshd/meshd/meshd/features/access/sso/ssotest"
+	"github.com/meshd/meshd/test/support/labtest"
 )
 
 // testOneStack visits all pages as dan, a deployer of the stack office.
@@ -46,15 +45,7 @@ func testSignOn(s *scene, p *page) {
 	host := strings.TrimPrefix(issuer.URL, "http://")
 	srv := &http.Server{Handler: issuer}
 	defer srv.Close()
-	if err := lab.InNetns(labName+"-node1", func() error {
-		l, err := net.Listen("tcp", host)
-		if err == nil {
-			go srv.Serve(l)
-		}
-		return err
-	}); err != nil {
-		p.t.Fatal(err)
-	}
+	go srv.Serve(labtest.NetnsOf(labName, "node1").Listen(p.t, host))
 	s.meshctl("access", "trust", "oidc", "--issuer", issuer.URL, "--client-id", "meshd", "--group", "developers", "--role", "operator", "--stack", "shop")
 	p.do("reload", chromedp.Reload())
 	p.click("Sign in with " + host)

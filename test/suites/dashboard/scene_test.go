@@ -22,7 +22,8 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/test/support/labname"
-	"github.com/meshd/meshd/test/support/repairs"
+	"github.com/meshd/meshd/test/support/labtest"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 var labName = labname.Of("dashboard")
@@ -31,17 +32,12 @@ const (
 	password = "correct horse battery"
 )
 
-func TestMain(m *testing.M) {
-	if code, ran := lab.Reexec(); ran {
-		os.Exit(code)
-	}
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { os.Exit(labtest.Run(m)) }
 
 // scene is a cluster with services, some of which do not start.
 type scene struct {
 	t   *testing.T
-	lab *lab.Lab
+	lab *labtest.Lab
 	api *client.Client
 	bin string
 	// backups is an empty folder that outlives the lab.
@@ -64,31 +60,11 @@ func newScene(t *testing.T) *scene {
 // startScene returns a cluster of three nodes without services.
 func startScene(t *testing.T, managers int) *scene {
 	t.Helper()
-	bin, err := filepath.Abs("../../../bin")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &scene{t: t, bin: bin, backups: t.TempDir()}
-	down := func() {
-		if err := labname.Clear(context.Background(), labName); err != nil {
-			t.Error(err)
-		}
-	}
-	down()
-	t.Cleanup(func() {
-		repairs.Check(t, labName)
-		down()
-	})
-	o := lab.Options{Name: labName, Nodes: 3, Managers: managers, Trusted: true, Meshd: filepath.Join(bin, "meshd"), Progress: os.Stderr}
-	if s.lab, err = lab.Up(t.Context(), o); err != nil {
-		t.Fatal(err)
-	}
-	if s.api, err = s.lab.MeshdClient("node1"); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.lab.Load(t.Context(), filepath.Join(bin, "../build/sample.tar")); err != nil {
-		t.Fatal(err)
-	}
+	s := &scene{t: t, bin: need.Path("bin"), backups: t.TempDir()}
+	o := lab.Options{Name: labName, Nodes: 3, Managers: managers, Trusted: true, Meshd: filepath.Join(s.bin, "meshd"), Progress: os.Stderr}
+	s.lab = labtest.Start(t, o, nil)
+	s.api = s.lab.MeshdAPI(t, "node1")
+	s.lab.LoadBuilt(t, "sample.tar")
 	return s
 }
 
@@ -100,19 +76,10 @@ func (s *scene) deploy(stack string) {
 // occupy listens at an address of a node. The server is a registry without images.
 func (s *scene) occupy(node, addr string) {
 	s.t.Helper()
-	err := lab.InNetns(labName+"-"+node, func() error {
-		l, err := net.Listen("tcp", addr)
-		if err != nil {
-			return err
-		}
-		srv := &http.Server{Handler: http.HandlerFunc(emptyRegistry)}
-		go srv.Serve(l)
-		s.t.Cleanup(func() { srv.Close() })
-		return nil
-	})
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	l := labtest.NetnsOf(labName, node).Listen(s.t, addr)
+	srv := &http.Server{Handler: http.HandlerFunc(emptyRegistry)}
+	go srv.Serve(l)
+	s.t.Cleanup(func() { srv.Close() })
 }
 
 func emptyRegistry(w http.ResponseWriter, r *http.Request) {
@@ -126,12 +93,8 @@ func emptyRegistry(w http.ResponseWriter, r *http.Request) {
 // browse sends requests for the shop's host name to a worker until the end of a test. Like a browser, it reuses its connection.
 func browse(t *testing.T) {
 	visitor := &http.Client{Timeout: patience, Transport: &http.Transport{
-		DialContext: func(context.Context, string, string) (c net.Conn, err error) {
-			err = lab.InNetns(labName+"-node2", func() (err error) {
-				c, err = net.Dial("tcp", "127.0.0.1:80")
-				return err
-			})
-			return c, err
+		DialContext: func(context.Context, string, string) (net.Conn, error) {
+			return labtest.NetnsOf(labName, "node2").DialContext(context.Background(), "tcp", "127.0.0.1:80")
 		},
 	}}
 	var sender sync.WaitGroup

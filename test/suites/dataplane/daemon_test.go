@@ -27,7 +27,6 @@ import (
 	"github.com/meshd/meshd/ipvs/lvs"
 	"github.com/meshd/meshd/ipvs/nat"
 	daemons "github.com/meshd/meshd/meshd/dataplane" // this package has the same name
-	"github.com/meshd/meshd/meshd/dataplane/containers"
 	"github.com/meshd/meshd/meshd/dataplane/standby"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/multicast"
@@ -181,7 +180,7 @@ func openBalancer(o *overlay.Overlay, driver overlay.Driver, dir string, admit b
 		Mode: ebpf.Mode(os.Getenv("DATAPLANE_TEST_MODE")), NoSockets: b.Leads, Admit: admit,
 	})
 	if err == nil {
-		node.CheckContainers(containers.Of(o))
+		node.CheckContainers(daemons.ContainersOf(o))
 	}
 	b.Node = node
 	return b, err

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/floating/handover"
+	"github.com/meshd/meshd/meshd/features/floating/handover"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/bulk"
 )

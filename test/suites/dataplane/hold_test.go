@@ -15,7 +15,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
-	"github.com/meshd/meshd/meshd/dataplane/wake"
+	"github.com/meshd/meshd/meshd/features/scaling/wake"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
@@ -25,7 +25,7 @@ import (
 
 // The holder of a daemon, and how often it has asked to wake the service.
 var (
-	synHolder *wake.Holder
+	synHolder *wake.Parker
 	wakes     atomic.Int64
 )
 
@@ -34,7 +34,7 @@ type holdCall struct{ Holds []plan.Hold }
 
 func (c holdCall) on(b *ebpf.Balancer) (held, woken int) {
 	if synHolder == nil {
-		synHolder = wake.NewHolder(func(string, string) { wakes.Add(1) }, slog.Default())
+		synHolder = wake.NewParker(func(string, string) { wakes.Add(1) }, slog.Default())
 		b.OnHold(synHolder.Hold)
 		go func() { _ = b.Suspects(context.Background(), func(ipvs.Suspect) {}) }()
 	}

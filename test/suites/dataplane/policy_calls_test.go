@@ -15,11 +15,11 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/features/web"
+	"github.com/meshd/meshd/meshd/features/web/launch"
+	"github.com/meshd/meshd/meshd/features/web/proxy"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/launch"
-	"github.com/meshd/meshd/meshd/web/proxy"
-	"github.com/meshd/meshd/meshd/web/redirect"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -50,26 +50,26 @@ func (l *policyLab) testCalls(setup uint64, groups [][]trial) {
 		l.t.Log("seed", seed)
 		r := rand.New(rand.NewPCG(seed, setup))
 		l.randomize(r)
-		l.check(redirector.Set(web.State{})) // the proxy drops its connections, whose tasks have other identities now
+		l.check(redirector.Set(routing.State{})) // the proxy drops its connections, whose tasks have other identities now
 		l.check(redirector.Set(l.callState()))
 		l.tryRandom(r, [][]trial{calls[1], groups[1]}, 60)
 	}
 	l.owners, l.restricted = nil, nil
 	l.enforce(l.nodes...)
-	l.check(redirector.Set(web.State{}))
+	l.check(redirector.Set(routing.State{}))
 	l.check(redirector.Set(l.callState()))
 	for _, c := range l.tasks { // the first ones call their own service
 		for _, vip := range vips {
 			l.expect(true, c.ns, policy.TCP, netip.AddrPortFrom(vip, callPorts[0]))
 		}
 	}
-	l.check(redirector.Set(web.State{}))
+	l.check(redirector.Set(routing.State{}))
 	l.change = l.balance
 	l.settle()
 }
 
 // startProxy starts one proxy for both nodes, which is possible because it works inside the callers.
-func (l *policyLab) startProxy() *redirect.Redirector {
+func (l *policyLab) startProxy() *web.Redirector {
 	dir, err := os.MkdirTemp("", "calls") // t.TempDir may be too long for a socket
 	l.check(err)
 	ctx, log, ended := l.t.Context(), slog.New(slog.DiscardHandler), make(chan error)
@@ -79,13 +79,13 @@ func (l *policyLab) startProxy() *redirect.Redirector {
 	l.t.Cleanup(func() { <-ended; os.RemoveAll(dir) })
 	client := launch.New(launch.Config{Dir: dir, Logger: log})
 	eventually.True(l.t, "the proxy runs", client.Runs)
-	return redirect.New(redirect.Config{
+	return web.NewRedirector(web.RedirectConfig{
 		Proxy: client, Namespace: func(ns string) string { return "/run/netns/" + ns }, File: filepath.Join(dir, "calls"), Logger: log,
 	})
 }
 
 // callState lets the plan decide who may call.
-func (l *policyLab) callState() web.State {
+func (l *policyLab) callState() routing.State {
 	var input plan.Input
 	n := protocol.Network{ID: "user", VNI: userVNI}
 	s := protocol.Service{ID: "1", Name: "web", VIPs: vips, Labels: map[string]string{label.Protocol: "1/http,65535/http"}}
@@ -106,7 +106,7 @@ func (l *policyLab) callState() web.State {
 	n.Services = append(n.Services, s)
 	input.Networks = append(input.Networks, n)
 	out := plan.Compile(input)
-	return web.State{Callees: out.Callees, Callers: out.Callers}
+	return routing.State{Callees: out.Callees, Callers: out.Callers}
 }
 
 // serveCalls lets the backends accept only requests that have passed the proxy and come from their caller's address.

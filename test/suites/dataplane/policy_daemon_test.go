@@ -3,7 +3,7 @@ package dataplane
 import (
 	"log/slog"
 
-	"github.com/meshd/meshd/meshd/dataplane/containers"
+	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/nft/policyfilter"
 	"github.com/meshd/meshd/overlay/policy"
@@ -19,7 +19,7 @@ func openFilter(o *overlay.Overlay, driver overlay.Driver) policy.Filter {
 		return policyfilter.New(policyResolver)
 	}
 	f := ebpf.New(o, 0, slog.Default())
-	f.Containers = containers.Of(o)
+	f.Containers = dataplane.ContainersOf(o)
 	return f
 }
 

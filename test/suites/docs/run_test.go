@@ -33,7 +33,7 @@ var (
 // blocksOfScripts returns the names of the blocks that scripts run, or skip with a reason.
 func blocksOfScripts(t *testing.T) (names []string) {
 	t.Helper()
-	for _, pattern := range []string{"hosts/*.sh", "docs/guides/*.sh", "docs/lab.sh", "migration/traefik.sh"} {
+	for _, pattern := range []string{"hosts/*.sh", "docs/guides/*.sh", "docs/lab.sh", "swarmimport/traefik.sh"} {
 		paths, err := filepath.Glob(root + "/test/suites/" + pattern)
 		if err != nil {
 			t.Fatal(err)

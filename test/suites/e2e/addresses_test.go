@@ -13,7 +13,7 @@ import (
 func TestAddresses(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2e-addr"), "--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T, *cluster)

@@ -11,7 +11,7 @@ import (
 func TestAutomation(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2eautomation"), "--nodes", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	dir, force := t.TempDir(), "docker swarm init --force-new-cluster --advertise-addr "+c.address("node1")
 	setting := func(template, want string) {
 		t.Helper()

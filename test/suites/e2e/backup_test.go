@@ -21,7 +21,7 @@ import (
 func TestRestore(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2ebackup"), "--nodes", "3", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node3", "swarm", "leave")
 	dir := t.TempDir()
 	secret, file, key := filepath.Join(dir, "secret"), filepath.Join(dir, "swarm.backup"), filepath.Join(dir, "key")
@@ -121,7 +121,7 @@ func TestRestore(t *testing.T) {
 }
 
 // backupKey is the private key of regular backups.
-const backupKey = "../../../meshd/backup/testdata/ssh"
+const backupKey = "../../../meshd/features/backups/cluster/testdata/ssh"
 
 // scheduleBackups schedules backups to s3://bucket/swarm. It checks that targets that do not work leave no schedule.
 func (c *cluster) scheduleBackups(node string) {

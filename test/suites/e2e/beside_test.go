@@ -33,7 +33,7 @@ func TestBesideDockerSwarm(t *testing.T) {
 	long.Only(t)
 	requireMachine(t)
 	c := up(t, labname.Of("e2ebeside"), "--nodes", "2", "--managers", "1", "--beside-swarm")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	docker := func(name string) {
 		c.engine("node1", "network", "create", "-d", "overlay", "--attachable", name)
 		c.engine("node1", "service", "create", "-q", "-d", "--no-resolve-image", "--name", name, "--mode", "global", "--endpoint-mode", "dnsrr", "--network", name, image)

@@ -26,7 +26,7 @@ func TestNodesWithoutEBPF(t *testing.T) {
 	flags("node2", "--datapath=bridge")
 	flags("node3", "--datapath=bridge")
 	c.up("--nodes", "3", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "net")
 	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "web", "--mode", "global", "--network", "net", "--hostname", "{{.Node.Hostname}}",
 		"--publish", "8080:8080", "--publish", "9000:9000/udp", image)

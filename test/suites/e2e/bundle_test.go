@@ -14,7 +14,7 @@ import (
 func TestBundle(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2ebundle"), "--nodes", "2", "--managers", "2")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.typed("echo MARK | docker secret create key -", "echo MARK | docker config create conf -", "docker swarm update --autolock",
 		"docker network create -d overlay --label note=MARK --opt key=MARK inner",
 		"meshctl notify add --wait 1s hook http://ann:MARK@127.0.0.1:9/MARK?key=MARK || meshctl notify ls | grep hook")

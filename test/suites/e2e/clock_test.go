@@ -66,7 +66,7 @@ func TestClockSteps(t *testing.T) {
 		steps = append(steps, step{fmt.Sprint("node", 1+rng.IntN(2)), size * time.Duration(2*rng.IntN(2)-1)})
 	}
 	c := up(t, labname.Of("clock"), "--nodes", "3", "--managers", *clockManagers)
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.create("web", "--replicas", "2", "--update-delay", "1s", "--update-monitor", "1s", image)
 	c.running("node1", "web", 2)
 	for _, s := range steps {

@@ -30,7 +30,7 @@ ip route add 203.0.113.0/24 via 10.0.1.200 src 10.0.1.$0`
 func TestCloud(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2ecloud"), "--nodes", "2", "--bare")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	says := func(r result, want ...string) {
 		t.Helper()
 		for _, w := range want {

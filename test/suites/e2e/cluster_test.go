@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,8 +24,9 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/support/labtest"
 	"github.com/meshd/meshd/test/support/long"
-	"github.com/meshd/meshd/test/support/repairs"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // labName is the lab of TestCluster.
@@ -32,16 +34,6 @@ var labName = labname.Of("e2e")
 
 // patience is the timeout of each wait. It is long, since machines that run tests are slow and shared.
 var patience = slowness.Stretch(90 * time.Second)
-
-// binDir returns the directory in which make build puts the binaries.
-func binDir(t *testing.T) string {
-	t.Helper()
-	dir, err := filepath.Abs("../../../bin")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return dir
-}
 
 // result is the output and the exit status of a command.
 type result struct {
@@ -71,25 +63,39 @@ func up(t *testing.T, name string, args ...string) *cluster {
 
 // prepare returns a lab that does not run yet.
 func prepare(t *testing.T, name string) *cluster {
-	t.Helper()
-	return &cluster{t: t, name: name, bin: binDir(t)}
+	return &cluster{t: t, name: name, bin: need.Path("bin")}
 }
 
+// up uses meshctl and not labtest.Start, so that these tests cover the commands, and the daemons get c.env.
 func (c *cluster) up(args ...string) {
 	c.t.Helper()
-	down := func() { c.run(c.t, "down", "meshctl", "lab", "down", "--name", c.name) }
-	if err := labname.Clear(c.t.Context(), c.name); err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() {
-		repairs.Check(c.t, c.name)
-		if c.t.Failed() {
-			c.dumpLogs()
-		}
-		down()
-	})
+	c.check(labname.Clear(c.t.Context(), c.name))
+	c.t.Cleanup(func() { c.run(c.t, "down", "meshctl", "lab", "down", "--name", c.name) })
+	labtest.CheckAtEnd(c.t, c.name, func() { labtest.LogTails(c.t, c.name, 60) })
 	c.must(append([]string{"meshctl", "lab", "up", "--name", c.name}, args...)...)
 }
+
+// loadSample loads the sample image into all engines.
+func (c *cluster) loadSample() {
+	c.t.Helper()
+	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+}
+
+// lab returns the lab, for functions that meshctl does not have.
+func (c *cluster) lab() *labtest.Lab {
+	c.t.Helper()
+	l, err := lab.Open(c.name, io.Discard)
+	c.check(err)
+	return &labtest.Lab{Lab: l}
+}
+
+func (c *cluster) check(err error) {
+	c.t.Helper()
+	labtest.Must(c.t, err)
+}
+
+// outsideNetns returns the namespace of the machine outside of the cluster.
+func (c *cluster) outsideNetns() labtest.Netns { return labtest.NetnsOf(c.name, lab.Client) }
 
 // wrap makes the lab start a daemon with additional flags for each node. The returned function sets a node's flags for its next start.
 func (c *cluster) wrap(daemon string) (set func(node, flags string)) {
@@ -122,15 +128,6 @@ exec %s "$@"
 		if err := os.WriteFile(filepath.Join(dir, node+".flags"), []byte(flags), 0o644); err != nil {
 			t.Fatal(err)
 		}
-	}
-}
-
-// dumpLogs logs the end of each daemon's log, since CI does not keep the files.
-func (c *cluster) dumpLogs() {
-	logs, _ := filepath.Glob(filepath.Join("/run/meshd", c.name, "*", "meshd.log"))
-	for _, l := range logs {
-		out, _ := exec.Command("tail", "-n", "60", l).CombinedOutput()
-		c.t.Logf("%s:\n%s", l, out)
 	}
 }
 
@@ -241,11 +238,7 @@ func (c *cluster) resolve(args []string) []string {
 
 func (c *cluster) nodes() []lab.NodeInfo {
 	c.t.Helper()
-	nodes, err := c.lab().Ls(c.t.Context())
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return nodes
+	return c.lab().Nodes(c.t)
 }
 
 func (c *cluster) address(node string) string {

@@ -23,10 +23,10 @@ func TestConnectionTable(t *testing.T) {
 	requireMachine(t)
 	const limit = 1024
 	c := &upgraded{cluster: prepare(t, labname.Of("e2etable"))}
-	c.next = withDaemonFlags(t, filepath.Join(binDir(t), "meshd"), fmt.Sprint("--max-connections=", limit))
+	c.next = withDaemonFlags(t, need.Path("bin/meshd"), fmt.Sprint("--max-connections=", limit))
 	c.env = append(c.env, "MESHD="+withDaemonFlags(t, buildRelease(t, need.LastRelease(t)), ""))
 	c.up("--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	for name, flags := range map[string]string{"plain": "-p 7001:7000", "direct": "-p 7002:7000 -l mesh.ingress=dsr"} {
 		flags += " -l mesh.allow.from=outside:7000 --constraint node.hostname==node2 --entrypoint sample " + image + " bench-serve"
 		c.create(name, strings.Fields(flags)...)

@@ -128,7 +128,7 @@ func (r *dataRun) systemDirectory() string {
 }
 
 func (c *cluster) makeImages() {
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "create", "--name", "template", image)
 	c.mustDocker("node1", "commit", "--change", "VOLUME /data", "template", withVolume)
 	c.mustDocker("node1", "commit", "--change", "VOLUME /bin", "template", withFiles)

@@ -71,7 +71,7 @@ const call, shopDB = "sample get -timeout 2s ", "db.shop.mesh.internal"
 func TestDevices(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2edevices"), "--nodes", inLongRun("3", "2"), "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	repairs.Provoke(t, c.name)
 	c.script("node2", "iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT; iptables -A INPUT -i lo -j ACCEPT")
 	c.typed("docker network create -d overlay shared", deployDevices("shop"), deployDevices("bank"))
@@ -133,7 +133,7 @@ func TestDevices(t *testing.T) {
 func TestDeviceOfAUser(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2euserdev"), "--nodes", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.typed("docker network create -d overlay shared", deployDevices("shop"), "meshctl swarm update --api :2376")
 	c.running("node1", "shop_db", 1)
 	certs := c.t.TempDir()

@@ -20,7 +20,7 @@ func TestDirectRouting(t *testing.T) {
 	flags := c.wrap(lab.Meshd)
 	flags("node3", "--direct-routing=off")
 	c.up("--nodes", "3", "--managers", "1", "--trusted")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "net")
 	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "web", "--mode", "global", "--network", "net", "--publish", "8080:8080", image)
 	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "caller", "--mode", "global", "--network", "net", image, "sleep")

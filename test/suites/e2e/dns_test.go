@@ -17,7 +17,7 @@ var dnsLab = labname.Of("e2edns")
 func TestNames(t *testing.T) {
 	requireMachine(t)
 	c := up(t, dnsLab, "--nodes", "2", "--managers", "1", "--engine-bridge")
-	c.must("meshctl", "lab", "load", "--name", dnsLab, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "front")
 	c.mustDocker("node1", "service", "create", "--name", "web", "--network", "name=front,alias=www", "--replicas", "2", "--hostname", "{{.Node.Hostname}}-{{.Task.Slot}}",
 		"--publish", "8080:8080", "--label", "mesh.port.http=8080", "--label", "mesh.port.echo=9000/udp", "--detach=false", "--update-monitor", "100ms", "-q", image)

@@ -62,7 +62,7 @@ func upEntry(t *testing.T) entryDrill {
 		}
 	}
 	c.up("--nodes", "3", "--managers", "3")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	d := entryDrill{c, netip.MustParseAddr(c.address("node3")).Next().String(), nodes}
 	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "web", "--mode", "global", "--publish", "8080:8080",
 		"--publish", "9000:9000/udp", "--label", "mesh.http.host="+d.addr, "--label", "mesh.http.port=8080", "--label", "mesh.http.tls=off", image)

@@ -31,7 +31,7 @@ func TestExposure(t *testing.T) {
 	flags("node1", "--prefer-offline-images")
 	flags("node2", "--prefer-offline-images --datapath bridge")
 	c.up("--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	t.Run("read-only socket", func(t *testing.T) { testReadOnlySocket(c.sub(t)) })
 	t.Run("metadata", func(t *testing.T) { testMetadata(c.sub(t)) })
 	t.Run("firewall", func(t *testing.T) { testFirewallDecides(c.sub(t)) })

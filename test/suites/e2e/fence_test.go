@@ -27,7 +27,7 @@ func TestFence(t *testing.T) {
 	requireMachine(t)
 	f := fenceLab{dir: t.TempDir(), names: []string{"node1", "node2", "node3", "node4", "node5"}}
 	f.cluster = up(t, labname.Of("e2efence"), "--nodes", "5", "--managers", "3")
-	f.must("meshctl", "lab", "load", "--name", f.name, "../../../build/sample.tar")
+	f.loadSample()
 	f.refused(f.docker("node1", "service", "create", "-d", "--no-resolve-image", "--label", "mesh.fence=maybe", image),
 		"must be true or false")
 	if pids := f.guards("node4"); len(pids) > 0 {

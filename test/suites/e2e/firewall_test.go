@@ -43,7 +43,7 @@ func TestStrictFirewall(t *testing.T) {
 	write("node2", strictFirewall)
 	c.env = append(c.env, "MESHD="+filepath.Join(dir, "meshd"))
 	c.up("--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.script("node1", "nft '"+strictFirewall+"'")
 
 	floating := netip.MustParseAddr(c.address("node2")).Next().Next().String()

@@ -31,7 +31,7 @@ func TestFullDisk(t *testing.T) {
 		c.must("umount", "-l", disk)
 	})
 	c.must("meshctl", "lab", "start", "--name", c.name, "node1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.eventually("the manager is back", func() error { return readyNodes(c, "node1", 1) })
 	c.typed("meshctl swarm update --log-limit off")
 	c.create("chat", image)

@@ -18,7 +18,7 @@ func TestWaysOut(t *testing.T) {
 		c.wrap(lab.Engine)("node1", "--firewall-backend=nftables")
 	}
 	c.up("--nodes", "2", "--managers", "1", "--engine-bridge")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T, *cluster)

@@ -66,7 +66,7 @@ func (c *cluster) keptTo(node string, s probe.Spec) *probe.Probe {
 	s.Hold, s.Every, s.Timeout = 1, 50*time.Millisecond, patience
 	var found *probe.Probe
 	c.eventually("a client has a connection to "+node, func() error {
-		p, err := probe.Start(c.lab(), s)
+		p, err := probe.Start(c.lab().Lab, s)
 		if err != nil {
 			c.t.Fatal(err)
 		}

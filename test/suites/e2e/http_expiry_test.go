@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/meshd/features/web/certificates/certificatestest"
 )
 
 // testExpiry serves a certificate from a secret that is about to expire. Its host has two routes.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/meshd"
-	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/storage/message"
+	"github.com/meshd/meshd/meshd/features/web/storage/message"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/probe"
 )
@@ -26,7 +26,7 @@ func TestHTTP(t *testing.T) {
 	c := prepare(t, labname.Of("e2ehttp"))
 	c.wrap(lab.Meshd)("node3", "--datapath=bridge")
 	c.up("--nodes", "3", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	nodes := []string{"node1", "node2", "node3"}
 	t.Run("certificates", func(t *testing.T) { testHTTPS(t, c.sub(t), nodes) })
 	t.Run("rules", func(t *testing.T) { testHTTPRules(t, c.sub(t)) })
@@ -183,7 +183,7 @@ func (c *cluster) replaceProxy(node string) (old int) {
 
 func (c *cluster) proxyProcess(node string) int {
 	c.t.Helper()
-	var s web.Status
+	var s routing.Status
 	if err := json.Unmarshal([]byte(c.must("curl", "-sS", "--unix-socket", c.socket(node), "http://meshd/mesh/http")), &s); err != nil {
 		c.t.Fatal(err)
 	}

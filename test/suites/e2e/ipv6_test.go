@@ -34,7 +34,7 @@ func TestIPv6(t *testing.T) {
 	} {
 		t.Run(l.name, func(t *testing.T) {
 			c := up(t, l.lab, append([]string{"--nodes", "2", "--managers", "1"}, l.args...)...)
-			c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+			c.loadSample()
 			c.startBothVersions()
 			for _, step := range []struct {
 				name string

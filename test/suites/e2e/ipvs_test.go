@@ -28,7 +28,7 @@ func TestKernelsBalancer(t *testing.T) {
 	flags("node1", "--balancer=ipvs")
 	flags("node2", "--balancer=ipvs --datapath=bridge")
 	c.up("--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "net")
 	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "web", "--mode", "global",
 		"--network", "net", "--publish", "8080:8080", image)

@@ -82,7 +82,7 @@ func testOtherLinkFaults(t *testing.T, c *cluster) {
 	c.inHub("accept")
 	c.awaitProblem()
 
-	c.must("meshctl", "lab", "load", "--name", c.name, need.Path("build/sample.tar"))
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "--opt", "encrypted", "sealed")
 	c.mustDocker("node1", "service", "create", "--no-resolve-image", "--name", "app", "--mode=global", "--network=sealed", "meshd/sample")
 	c.awaitPeer(true, report.LinkOK, 1500)
@@ -91,13 +91,7 @@ func testOtherLinkFaults(t *testing.T, c *cluster) {
 	c.inHub("accept")
 	c.awaitProblem()
 
-	l, err := lab.Open(c.name, nil)
-	if err == nil {
-		err = l.Signal(t.Context(), "node2", lab.Meshd, syscall.SIGTERM)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	c.check(c.lab().Signal(t.Context(), "node2", lab.Meshd, syscall.SIGTERM))
 	c.awaitPeer(false, report.LinkUnmeasured, 0)
 	c.awaitProblem("node_down")
 }
@@ -109,10 +103,7 @@ func TestOwnNetwork(t *testing.T) {
 	c := prepare(t, labname.Of("trial"))
 	setFlags := c.wrap(lab.Meshd)
 	c.up("--nodes", "2", "--managers", "1")
-	l, err := lab.Open(c.name, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := c.lab()
 	restart := func(flags string) {
 		setFlags("node2", flags)
 		err := errors.Join(l.Signal(t.Context(), "node2", lab.Meshd, syscall.SIGTERM), l.WaitEnded(t.Context(), "node2", lab.Meshd))

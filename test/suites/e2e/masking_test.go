@@ -26,7 +26,7 @@ const detection = 2 * time.Second
 func TestMasking(t *testing.T) {
 	requireMachine(t)
 	c := up(t, maskingLab, "--nodes", "4", "--managers", "3")
-	c.must("meshctl", "lab", "load", "--name", maskingLab, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "-d", "overlay", "back")
 	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "web", "--mode", "global",
 		"--hostname", "{{.Node.Hostname}}", "--network", "back", "--publish", "8080:8080", image)

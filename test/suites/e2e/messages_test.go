@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -17,8 +16,8 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/meshd/notify"
-	"github.com/meshd/meshd/meshd/notify/send"
+	"github.com/meshd/meshd/meshd/features/alerts"
+	"github.com/meshd/meshd/meshd/features/alerts/send"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/support/labname"
@@ -55,12 +54,7 @@ func (c *cluster) subscribe(flags string) *inbox {
 	})
 	server := &httptest.Server{Config: &http.Server{Handler: mux, ReadHeaderTimeout: patience}}
 	addr := net.JoinHostPort(c.addressesOf(lab.Client)[0], "0")
-	if err := lab.InNetns(c.name+"-client", func() (err error) {
-		server.Listener, err = net.Listen("tcp", addr)
-		return err
-	}); err != nil {
-		c.t.Fatal(err)
-	}
+	server.Listener = c.outsideNetns().Listen(c.t, addr)
 	server.Start()
 	c.t.Cleanup(server.Close)
 	in.addr = server.Listener.Addr().String()
@@ -105,7 +99,7 @@ func (c *cluster) fetch(path string, out any) {
 // openProblems returns the list without its notes.
 func (c *cluster) openProblems() (list report.Problems) {
 	c.t.Helper()
-	c.fetch(report.ProblemsPath, &list)
+	c.fetch(report.ListProblems.Path, &list)
 	return slices.DeleteFunc(list, func(p report.OpenProblem) bool { return p.Severity == string(store.SeverityNote) })
 }
 
@@ -113,15 +107,7 @@ func (c *cluster) openProblems() (list report.Problems) {
 func (c *cluster) visit(node, host string) *atomic.Int64 {
 	var served atomic.Int64
 	url := "http://" + c.address(node) + "/order"
-	browser := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
-		DialContext: func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
-			err = lab.InNetns(c.name+"-client", func() error {
-				conn, err = new(net.Dialer).DialContext(ctx, network, addr)
-				return err
-			})
-			return conn, err
-		},
-	}}
+	browser := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: c.outsideNetns().DialContext}}
 	var visitor sync.WaitGroup
 	c.t.Cleanup(visitor.Wait)
 	visitor.Go(func() {
@@ -197,7 +183,7 @@ func TestRoutine(t *testing.T) {
 	requireMachine(t)
 	backups, stack := t.TempDir(), temporary(t, routineStack)
 	c := up(t, labname.Of("e2eroutine"), "--nodes", "4", "--managers", "3")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	in := c.subscribe("")
 	c.typed("meshctl volume target set "+backups, "meshctl volume target password")
 	visitors := []*atomic.Int64{c.visit("node1", "shop.example.com"), c.visit("node4", "shop.example.com"), c.visit("node2", "admin.example.com")}
@@ -233,7 +219,7 @@ func TestRoutine(t *testing.T) {
 			}
 		}
 	}
-	time.Sleep(listLimit + notify.DefaultWait) // a message about the last round would have come by then
+	time.Sleep(listLimit + alerts.DefaultWait) // a message about the last round would have come by then
 	c.typed("meshctl notify test ops")
 	if got, open := in.take(), c.openProblems(); len(got) != 1 || got[0].Event != send.Test || len(open) > 0 {
 		t.Errorf("got the messages %+v and the problems %+v, want only the test message", got, open)

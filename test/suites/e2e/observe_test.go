@@ -24,7 +24,7 @@ func TestNetworkCanBeSeen(t *testing.T) {
 	flags("node1", "--metrics-addr=cluster:9323")
 	flags("node2", "--metrics-addr=cluster:9323")
 	c.up("--nodes", "2", "--managers", "1", "--trusted")
-	c.must("meshctl", "lab", "load", "--name", observeLab, "../../../build/sample.tar")
+	c.loadSample()
 	for _, network := range []string{"front", "back"} {
 		c.mustDocker("node1", "network", "create", "--driver", "overlay", network)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os/exec"
 	"path/filepath"
@@ -28,7 +27,7 @@ func TestPartition(t *testing.T) {
 	requireMachine(t)
 	next := anotherBuild(t)
 	c := up(t, partitionLab, "--nodes", "4", "--managers", "3")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "net")
 	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "web", "--replicas", "6", "--network", "net", "--restart-delay", "1s",
 		"--publish", "8080:8080", "--publish", "9000:9000/udp", image)
@@ -108,7 +107,7 @@ func (k *calls) start(s probe.Spec) {
 	if s.Timeout == 0 {
 		s.Timeout = 2 * time.Second
 	}
-	p, err := probe.Start(k.c.lab(), s)
+	p, err := probe.Start(k.c.lab().Lab, s)
 	if err != nil {
 		k.c.t.Fatal(err)
 	}
@@ -207,16 +206,6 @@ func (k *calls) callFor(d time.Duration) {
 		}
 		return nil
 	})
-}
-
-// lab returns the lab, for functions that meshctl does not have.
-func (c *cluster) lab() *lab.Lab {
-	c.t.Helper()
-	l, err := lab.Open(c.name, io.Discard)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return l
 }
 
 // nextLayout is the layout version of the load balancer's maps in the build that nodes are upgraded to.

@@ -36,7 +36,7 @@ func TestPolicyFaults(t *testing.T) {
 	d := policyDrill{c, c.wrap(lab.Meshd), []string{"node2", "node3"}}
 	d.flags("node3", "--datapath=bridge")
 	c.up("--nodes", "3", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "--attachable", "net")
 	d.create("web", "--publish", "8080:8080", "--publish", "9000:9000/udp", image)
 	d.create("caller", image, "sleep")

@@ -31,7 +31,7 @@ func TestPolicy(t *testing.T) {
 	flags("node2", "--prefer-offline-images")
 	flags("node3", "--prefer-offline-images --datapath bridge")
 	c.up("--nodes", "3", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/voting/app.tar")
 	c.mustDocker("node1", "load", "-i", "../../../build/voting/databases.tar")
 	c.mustDocker("node1", "node", "update", "--label-add", "data=here", "node1")

@@ -61,7 +61,7 @@ func testUpdatesUnderPolicy(t *testing.T, b ballot) {
 
 // visit calls a published port from the outside until the test ends.
 func (b ballot) visit(node, port string) *probe.Probe {
-	p, err := probe.Start(b.lab(), probe.Spec{
+	p, err := probe.Start(b.lab().Lab, probe.Spec{
 		Node: lab.Client, Sample: filepath.Join(b.bin, "sample"), Target: "http://" + net.JoinHostPort(b.address(node), port),
 		Every: 50 * time.Millisecond, Timeout: 20 * time.Second,
 	})

@@ -16,7 +16,7 @@ import (
 func TestPorts(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2eports"), "--nodes", "2", "--managers", "1", "--engine-bridge")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T, *cluster)

@@ -27,7 +27,7 @@ func TestPrimary(t *testing.T) {
 	c := prepare(t, labname.Of("e2eprimary"))
 	c.wrap("meshd")("node3", "--datapath bridge")
 	c.up("--nodes", "3", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.typed("docker network create -d overlay inner")
 	c.service("db", 3, "--network", "inner", "--hostname", "db-{{.Task.Slot}}", "-p", "8080:8080", "--stop-grace-period", "1s",
 		"-p", "mode=host,published=8081,target=8080", "-l", "mesh.primary=http://:8080/healthz", "-l", "mesh.http.host=db.test",

@@ -13,7 +13,7 @@ import (
 func TestLostQuorum(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2equorum"), "--nodes", "4", "--managers", "3")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "service", "create", "-d", "-q", "--no-resolve-image", "--name", "web", "--replicas", "2",
 		"--constraint", "node.hostname==node4", "--publish", "8080:8080", image)
 	c.running("node1", "web", 2)

@@ -11,8 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/meshd/meshd/cmd/meshctl/lab"
 )
 
 // trouble is what the relay does to requests. The zero value forwards them unchanged.
@@ -105,13 +103,7 @@ func (f onRead) Read([]byte) (int, error) {
 // start makes the registry accept connections.
 func (r *registry) start() {
 	r.t.Helper()
-	var l net.Listener
-	if err := lab.InNetns(r.name+"-client", func() (err error) {
-		l, err = net.Listen("tcp", r.addr)
-		return err
-	}); err != nil {
-		r.t.Fatal(err)
-	}
+	l := r.outsideNetns().Listen(r.t, r.addr)
 	r.relay.server = &http.Server{Handler: r.relay}
 	go r.relay.server.Serve(l)
 }

@@ -44,7 +44,7 @@ func startRequests(t *testing.T) requests {
 	c, program := prepare(t, labname.Of("e2ereq")), filepath.Join(t.TempDir(), "interop")
 	c.must("env", "CGO_ENABLED=0", "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "../../programs/interop")
 	c.up("--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "-d", "overlay", "--opt", "encrypted", "inner")
 	common := []string{"--network", "inner", "--hostname", "{{.Task.ID}}", "--mount", "type=bind,readonly,dst=/bin/interop,src=" + program}
 	c.create("api", append(common, "--replicas", "3", "-l", "mesh.protocol=8080/http,50051/grpc",

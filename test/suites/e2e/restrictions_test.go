@@ -77,7 +77,7 @@ func TestRestrictions(t *testing.T) {
 		c.env, meshctl = append(c.env, "MESHD="+meshd), filepath.Join(filepath.Dir(meshd), "meshctl")
 	}
 	c.up("--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	deploy := func(client, name, text string) result {
 		switch file := temporary(t, text); client {
 		case "compose":

@@ -103,7 +103,7 @@ func managers(t *testing.T) (*cluster, []*client.Client) {
 		return nil, apis
 	}
 	c := up(t, labname.Of("e2eseq"), "--nodes", "4", "--managers", "3")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	lead := c.leader("node1")
 	apis = append(apis, connect("unix://"+c.socket(lead)))
 	for _, n := range c.nodes() {

@@ -18,7 +18,7 @@ func TestServices(t *testing.T) {
 	c := prepare(t, labname.Of("e2e-services"))
 	c.grants()
 	c.up("--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T, *cluster)

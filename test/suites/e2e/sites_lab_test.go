@@ -74,7 +74,7 @@ func newInternet(c *cluster, sites []*site) *internet {
 		nodes += len(s.nodes)
 	}
 	c.up("--nodes", fmt.Sprint(nodes), "--bare")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	first := netip.MustParseAddr(c.address("node1")).As4()
 	w.last = netip.AddrFrom4([4]byte{first[0], first[1], first[2], 100})
 	for _, s := range sites {
@@ -83,13 +83,6 @@ func newInternet(c *cluster, sites []*site) *internet {
 		}
 	}
 	return w
-}
-
-func (c *cluster) check(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
 }
 
 // shell runs a script in one of the lab's namespaces.

@@ -30,7 +30,7 @@ func (c *cluster) psSays(service, want string) {
 func explainsHindrances(c *cluster) {
 	c.create("worker", strings.Fields("-l mesh.idle=1s -l mesh.idle.wait=1s --network inner --entrypoint sleep "+image)...)
 	c.sleeper("used", "-p", "8004:8080", "--mount", "src=documents,dst=/db", "--mount", "type=volume,dst=/configdb")
-	conn, err := c.dialOutside(c.t.Context(), "tcp", c.address("node2")+":8004")
+	conn, err := c.outsideNetns().DialContext(c.t.Context(), "tcp", c.address("node2")+":8004")
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestSlowClients(t *testing.T) {
 	long.Only(t)
 	requireMachine(t)
 	c := up(t, labname.Of("e2eslowclients"), "--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "load", "-q", "-i", guestbookBases)
 	var all sync.WaitGroup
 	for name, run := range map[string]func(*cluster){

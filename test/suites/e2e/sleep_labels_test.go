@@ -200,7 +200,7 @@ func TestSleepWithLabels(t *testing.T) {
 	c := prepare(t, labname.Of("e2esleeplabels"))
 	c.wrap("meshd")("node2", "--allow-privileged")
 	c.up("--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "-d", "overlay", "--subnet", "10.84.0.0/23", "inner")
 	c.create("front", "--network", "inner", "--constraint", "node.hostname==node1", image)
 	c.typed("meshctl volume target set "+t.TempDir(), "meshctl volume target password", "meshctl swarm update --acme internal",

@@ -29,7 +29,7 @@ const guestbookBases = "../../../build/guestbook/bases.tar"
 func TestSleep(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2esleep"), "--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mustDocker("node1", "network", "create", "-d", "overlay", "inner")
 	c.create("front", "--network", "inner", "--constraint", "node.hostname==node2", image)
 	for name, run := range map[string]func(*cluster){
@@ -83,15 +83,6 @@ func (c *cluster) asleep(service string) (id string) {
 	return id
 }
 
-// dialOutside connects from the machine outside of the cluster.
-func (c *cluster) dialOutside(ctx context.Context, network, addr string) (conn net.Conn, err error) {
-	err = lab.InNetns(c.name+"-client", func() error {
-		conn, err = new(net.Dialer).DialContext(ctx, network, addr)
-		return err
-	})
-	return conn, err
-}
-
 // browse sends one request from outside to addr, as a POST if it has a body. It returns the status and the response, or the error.
 func (c *cluster) browse(ctx context.Context, addr, url, body string) string {
 	method := http.MethodGet
@@ -103,7 +94,7 @@ func (c *cluster) browse(ctx context.Context, addr, url, body string) string {
 		return err.Error()
 	}
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return c.dialOutside(ctx, network, addr)
+		return c.outsideNetns().DialContext(ctx, network, addr)
 	}
 	resp, err := (&http.Client{Timeout: patience, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}).Do(req)
 	if err != nil {
@@ -194,7 +185,7 @@ func countsOnlyUse(c *cluster) {
 	}
 	stays("after refused clients", 0)
 
-	conn, err := c.dialOutside(c.t.Context(), "tcp", addr+":8002")
+	conn, err := c.outsideNetns().DialContext(c.t.Context(), "tcp", addr+":8002")
 	if err != nil {
 		c.t.Fatal(err)
 	}

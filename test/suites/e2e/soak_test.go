@@ -64,7 +64,7 @@ func TestSoak(t *testing.T) {
 	c, target := prepare(t, labname.Of("e2esoak")), t.TempDir()
 	c.env = []string{"GOGC=100"}
 	c.up("--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.insist("swarm update --task-history-limit 2")
 	c.insist("volume target set --password-file", temporary(t, "the password of the soak"), target)
 	c.insist("config create counter", temporary(t, "text"))

@@ -24,7 +24,7 @@ func requireMachine(t *testing.T) {
 func TestCluster(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labName, "--nodes", "4", "--managers", "3")
-	c.must("meshctl", "lab", "load", "--name", labName, "../../../build/sample.tar")
+	c.loadSample()
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T, *cluster)

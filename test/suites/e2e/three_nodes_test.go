@@ -15,7 +15,7 @@ func TestThreeNodes(t *testing.T) {
 	need.Lab(t)
 	labs.wait(t)
 	c := up(t, labname.Of("e2ethree"), "--nodes", "3", "--managers", "3")
-	c.must("meshctl", "lab", "load", "--name", c.name, need.Path("build/sample.tar"))
+	c.loadSample()
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T, *cluster)

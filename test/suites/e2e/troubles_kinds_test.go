@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/meshd/features/web/certificates/certificatestest"
 )
 
 // Parts of commands. Their shell has the variables DISK (of node4's engine), FILES (a directory of all nodes) and SERVER (the inbox).

@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/meshd/notify/send"
+	"github.com/meshd/meshd/meshd/features/alerts/alertsapi"
+	"github.com/meshd/meshd/meshd/features/alerts/send"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
@@ -40,7 +41,7 @@ func TestTroubles(t *testing.T) {
 	c.wrap(lab.Engine)("node4", "--data-root="+disk)
 	c.env = append(c.env, "DISK="+disk, "FILES="+t.TempDir())
 	c.up("--nodes", "4", "--managers", "3")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	in := c.subscribe("--wait 3s --interval 2s")
 	c.env = append(c.env, "SERVER="+in.addr, "MESHD_LAB="+c.name)
 	for _, tr := range slices.Concat(taskTroubles(), deployTroubles(), webTroubles(), storageTroubles(), clusterTroubles()) {
@@ -111,8 +112,8 @@ func (d *drill) play(tr incident) {
 	}
 	if tr.afterMessage != 0 {
 		d.until("the delivery is recorded", func() bool { // until then, a new leader may repeat it
-			var channels []report.Channel
-			d.fetch(report.ChannelsPath, &channels)
+			var channels []alertsapi.Channel
+			d.fetch(alertsapi.List.Path, &channels)
 			return channels[0].Sent.After(began)
 		})
 		d.changeLeader(tr.afterMessage)

@@ -248,12 +248,12 @@ func upLastRelease(t *testing.T) releaseDrill {
 		}
 		return path
 	}
-	c := &upgraded{cluster: prepare(t, labname.Of("e2euplast")), next: withFlags(filepath.Join(binDir(t), "meshd"))}
+	c := &upgraded{cluster: prepare(t, labname.Of("e2euplast")), next: withFlags(need.Path("bin/meshd"))}
 	c.old = withFlags(buildRelease(t, need.LastRelease(t)))
 	c.env = append(c.env, "MESHD="+c.old)
 	target := t.TempDir()
 	c.up("--nodes", "4", "--managers", "3")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	c.mesh("node1", "volume", "target", "set", target)
 	return releaseDrill{c, netip.MustParseAddr(c.address("node4")).Next().String(), map[string]string{}}
 }

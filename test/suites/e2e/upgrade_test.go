@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // What "swarm level" and "node inspect" show after an upgrade.
@@ -50,10 +51,10 @@ var largeSecret = strings.Repeat("sesame.", 30000)
 
 // upEarlier starts a lab with an earlier release.
 func upEarlier(t *testing.T, purpose, commit string, args ...string) *upgraded {
-	c := &upgraded{cluster: prepare(t, labname.Of(purpose)), old: buildRelease(t, commit), next: filepath.Join(binDir(t), "meshd")}
+	c := &upgraded{cluster: prepare(t, labname.Of(purpose)), old: buildRelease(t, commit), next: need.Path("bin/meshd")}
 	c.env = append(c.env, "MESHD="+c.old)
 	c.up(args...)
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	return c
 }
 

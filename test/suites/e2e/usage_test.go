@@ -68,7 +68,7 @@ func testUsage(t *testing.T, c *cluster) {
 // usageOf returns the usage of a service with its history.
 func (c *cluster) usageOf(service string) usage.Service {
 	c.t.Helper()
-	r := c.run(c.t, "usage", "curl", "-sS", "--unix-socket", c.socket("node1"), "http://meshd"+usage.Path+"?history=1&service="+service)
+	r := c.run(c.t, "usage", "curl", "-sS", "--unix-socket", c.socket("node1"), "http://meshd"+usage.Get.Path+"?history=1&service="+service)
 	var report usage.Report
 	if err := json.Unmarshal([]byte(r.out), &report); err != nil || len(report.Services) != 1 {
 		c.t.Fatalf("usage of %s: %v: %v", service, err, r)

@@ -13,15 +13,15 @@ import (
 	"github.com/meshd/meshd/test/support/labname"
 )
 
-// TestVolumes checks with real engines that tasks stay with their data, and that no two write to it. test/suites/apps does so with
-// databases.
+// TestVolumes checks with real engines that tasks stay with their data, and that no two write to it. test/suites/databases does so
+// with real databases.
 func TestVolumes(t *testing.T) {
 	requireMachine(t)
 	disk := smallDisk(t)
 	c := prepare(t, labname.Of("e2evolumes"))
 	c.wrap(lab.Engine)("node3", "--data-root "+disk)
 	c.up("--nodes", "3", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/sample.tar")
+	c.loadSample()
 	t.Run("export and import", func(t *testing.T) { testArchives(c.sub(t)) })
 	t.Run("one writer in a directory", func(t *testing.T) { testOneWriter(c.sub(t)) })
 	t.Run("tasks stay with their volume", func(t *testing.T) { testPinnedVolume(c.sub(t)) })

@@ -18,12 +18,13 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/cmd/meshctl/forwarder"
+	meshctlforward "github.com/meshd/meshd/cmd/meshctl/forward"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
-	"github.com/meshd/meshd/meshd/api/forwarding"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
+	"github.com/meshd/meshd/meshd/features/forward"
+	"github.com/meshd/meshd/meshd/features/forward/forwardapi"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/support/eventually"
 )
@@ -67,7 +68,7 @@ func newRig(t *testing.T) *rig {
 	r.Rig = apitest.New(t, func(c *api.Config) { c.Audit = &r.audit })
 	r.server = httptest.NewUnstartedServer(nil).Listener
 	calls := http.NewServeMux()
-	forwarding.Register(calls, func(_ context.Context, task string, port uint16) (*net.TCPConn, error) {
+	forward.Register(calls, func(_ context.Context, task string, port uint16) (*net.TCPConn, error) {
 		if port != 5432 {
 			return nil, syscall.ECONNREFUSED
 		}
@@ -106,7 +107,7 @@ func (r *rig) forward(target string) string {
 	var out output
 	var running sync.WaitGroup
 	running.Go(func() {
-		if err := forwarder.Run(r.t.Context(), r, []string{"0:" + target}, &out, &r.problems); err != nil {
+		if err := meshctlforward.Run(r.t.Context(), r, []string{"0:" + target}, &out, &r.problems); err != nil {
 			r.t.Error(err)
 		}
 	})
@@ -250,7 +251,8 @@ func TestRefusals(t *testing.T) {
 		"db": "such as db:5432", "0:db:53/udp": "TCP port", "0:../db:80": "such as", "db:0": "between 1 and 65535", "70000:db:80": "local port",
 		"0.0.0.0:80:db:80": "loopback", "0:id:80": "service id not found", "0:db.3:80": "no slot 3", taken + ":db:80": "already in use",
 	} {
-		if err := forwarder.Run(t.Context(), r, []string{"0:db:5432", arg}, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), want) {
+		if err := meshctlforward.Run(t.Context(), r, []string{"0:db:5432", arg}, io.Discard, io.Discard); err == nil ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", arg, err, want)
 		}
 	}
@@ -261,7 +263,7 @@ func TestOpenSessionsKeepWaking(t *testing.T) {
 	for cause, open := range map[string]func(*rig){
 		"a forwarded connection": func(r *rig) { r.connect(r.forward("db:5432")) },
 		"an exec": func(r *rig) {
-			if _, err := meshapi.New(r).Send(r.t.Context(), "POST", "/mesh/wake/db.2", nil, nil); err != nil {
+			if _, err := forwardapi.Wake.For("db.2").Open(r.t.Context(), meshapi.New(r), nil); err != nil {
 				r.t.Fatal(err)
 			}
 		},

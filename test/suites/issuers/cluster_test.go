@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/apitest"
-	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/meshd/features/web/certificates/certificatestest"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/need"
 )

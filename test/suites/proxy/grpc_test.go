@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/meshd/web/measure"
+	"github.com/meshd/meshd/meshd/routing/measure"
 	"github.com/meshd/meshd/test/support/long"
 )
 

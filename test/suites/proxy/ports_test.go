@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/test/support/eventually"
 )
 
@@ -179,7 +179,7 @@ func TestCallerWithAFirewall(t *testing.T) {
 		t.Error("a call has passed a firewall that forbids it")
 	}
 	faults := func() string {
-		var v web.Vitals
+		var v routing.Vitals
 		site.get(t, "/vitals", &v)
 		return fmt.Sprint(v.Faults)
 	}

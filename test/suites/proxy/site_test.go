@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/routing"
 	"github.com/meshd/meshd/overlay/nft/calls"
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/need"
@@ -125,14 +125,14 @@ func (n *node) apply() error {
 		return err
 	}
 	defer ns.Close()
-	state := web.State{HTTP: []string{entry.String()}, ACME: web.ACME{Directory: web.Off}}
-	caller := web.Caller{Task: "caller", Service: "caller", Name: "caller", Namespace: fmt.Sprintf("/proc/%d/ns/net", os.Getpid())}
+	state := routing.State{HTTP: []string{entry.String()}, ACME: routing.ACME{Directory: routing.Off}}
+	caller := routing.Caller{Task: "caller", Service: "caller", Name: "caller", Namespace: fmt.Sprintf("/proc/%d/ns/net", os.Getpid())}
 	for _, s := range n.services {
 		route, callee := s.state()
 		state.Services, state.Callees = append(state.Services, route), append(state.Callees, callee)
 		caller.Calls = append(caller.Calls, s.at(call))
 	}
-	state.Callers = []web.Caller{caller}
+	state.Callers = []routing.Caller{caller}
 	text, _ := json.Marshal(state)
 	req, _ := http.NewRequest(http.MethodPut, "http://proxy/state", bytes.NewReader(text))
 	res, err := n.control.Do(req)
@@ -142,7 +142,7 @@ func (n *node) apply() error {
 	if res.Body.Close(); res.StatusCode != http.StatusNoContent {
 		return fmt.Errorf("the proxy responds to its state with %s", res.Status)
 	}
-	return calls.Redirect(ns, caller.Calls, web.CallPort)
+	return calls.Redirect(ns, caller.Calls, routing.CallPort)
 }
 
 // get decodes a response of the proxy's control socket, such as that of /vitals.
@@ -159,7 +159,7 @@ type service struct {
 	vip      netip.Addr
 	port     uint16
 	protocol string // as in mesh.protocol
-	tasks    []web.Task
+	tasks    []routing.Task
 }
 
 // newService returns a service without tasks. Their servers must listen at its address.
@@ -190,7 +190,9 @@ func (s *service) setTasks(t testing.TB, serving ...int) {
 	defer site.mu.Unlock()
 	for n := len(s.tasks); n <= slices.Max(append(serving, -1)); n++ {
 		name := fmt.Sprint(s.name(), ".", n)
-		s.tasks = append(s.tasks, web.Task{ID: name, Name: name, Weight: 1, Port: s.port, Forwards: map[uint16]netip.AddrPort{s.port: s.address(n)}})
+		s.tasks = append(s.tasks, routing.Task{
+			ID: name, Name: name, Weight: 1, Port: s.port, Forwards: map[uint16]netip.AddrPort{s.port: s.address(n)},
+		})
 	}
 	for n := range s.tasks {
 		s.tasks[n].Draining = !slices.Contains(serving, n)
@@ -198,15 +200,17 @@ func (s *service) setTasks(t testing.TB, serving ...int) {
 	must(t, site.apply())
 }
 
-func (s *service) state() (web.Service, web.Callee) {
-	route := web.Service{ID: s.name(), Name: s.name(), Tasks: s.tasks, Labels: map[string]string{"mesh.http.host": s.host(), "mesh.http.tls": "off"}}
+func (s *service) state() (routing.Service, routing.Callee) {
+	route := routing.Service{
+		ID: s.name(), Name: s.name(), Tasks: s.tasks, Labels: map[string]string{"mesh.http.host": s.host(), "mesh.http.tls": "off"},
+	}
 	if s.protocol == "grpc" {
 		route.Labels["mesh.http.protocol"] = "h2c"
 	}
-	callee := web.Callee{ID: s.name(), Name: s.name(), VIP: s.vip, Protocols: map[uint16]string{s.port: s.protocol}}
-	callee.Ejection = web.Ejection{After: 5, Within: 10 * time.Second, First: 10 * time.Second, Longest: time.Minute}
+	callee := routing.Callee{ID: s.name(), Name: s.name(), VIP: s.vip, Protocols: map[uint16]string{s.port: s.protocol}}
+	callee.Ejection = routing.Ejection{After: 5, Within: 10 * time.Second, First: 10 * time.Second, Longest: time.Minute}
 	for n, task := range s.tasks {
-		callee.Tasks = append(callee.Tasks, web.CalledTask{Task: task, Addr: taskAddr(n)})
+		callee.Tasks = append(callee.Tasks, routing.CalledTask{Task: task, Addr: taskAddr(n)})
 	}
 	return route, callee
 }

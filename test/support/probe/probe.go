@@ -152,7 +152,7 @@ func (p *Probe) collect(r *io.PipeReader) error {
 	defer r.Close() // unblocks the writer after an error
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
-		s, err := parse(lines.Text())
+		s, err := Parse(lines.Text())
 		if err != nil {
 			return err
 		}
@@ -163,8 +163,8 @@ func (p *Probe) collect(r *io.PipeReader) error {
 	return lines.Err()
 }
 
-// parse parses an output line of `sample probe`.
-func parse(line string) (Sample, error) {
+// Parse parses an output line of `sample probe`.
+func Parse(line string) (Sample, error) {
 	f := strings.SplitN(line, " ", 4)
 	if len(f) != 4 || f[2] != "ok" && f[2] != "fail" {
 		return Sample{}, fmt.Errorf("unexpected output of a probe: %q", line)

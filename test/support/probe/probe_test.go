@@ -13,14 +13,14 @@ func TestParse(t *testing.T) {
 		"1700000000000000 2 fail dial tcp: i/o timeout x y": {at, 2 * time.Microsecond, false, "dial tcp: i/o timeout x y"},
 		"1700000000000000 2 ok ":                            {at, 2 * time.Microsecond, true, ""},
 	} {
-		got, err := parse(line)
+		got, err := Parse(line)
 		if err != nil || got != want {
-			t.Errorf("parse(%q) = %v, %v; want %v", line, got, err, want)
+			t.Errorf("Parse(%q) = %v, %v; want %v", line, got, err, want)
 		}
 	}
 	for _, line := range []string{"", "1 2 3 4", "x 2 ok y", "1 x ok y", "1 2 ok"} {
-		if got, err := parse(line); err == nil {
-			t.Errorf("parse(%q) = %v, want an error", line, got)
+		if got, err := Parse(line); err == nil {
+			t.Errorf("Parse(%q) = %v, want an error", line, got)
 		}
 	}
 }

@@ -21,8 +21,8 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/kept"
@@ -78,9 +78,9 @@ func unkeptOf(ctx context.Context, cli command.Cli, s swarm.Service) (string, er
 	if c, err := firstContainer(ctx, cli, s.ID); err == nil && (c.ID == "" || c.Config != nil) {
 		return unkept(c), nil
 	}
-	var image project.Image
 	spec := s.Spec.TaskTemplate.ContainerSpec
-	err := ask(ctx, cli, project.CallImage, project.ImageRequest{Project: s.Spec.Labels[convert.LabelNamespace], Ref: spec.Image, Pull: true}, &image)
+	req := composeapi.ImageRequest{Project: s.Spec.Labels[convert.LabelNamespace], Ref: spec.Image, Pull: true}
+	image, err := composeapi.InspectImage.Call(ctx, meshapi.New(cli.Client()), req)
 	return cmp.Or(slices.DeleteFunc(image.Volumes, func(target string) bool {
 		return slices.ContainsFunc(spec.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == target })
 	})...), err
@@ -132,15 +132,15 @@ func (d *projectDeploy) adopt(ctx context.Context, p *types.Project, name string
 	tasks, err := lastTasks(ctx, d.cli, old.Name)
 	found := false
 	for slot, t := range tasks {
-		a := project.Adoption{Project: d.written.Name, Task: t.ID, Volumes: map[string]string{}}
+		a := composeapi.Adoption{Project: d.written.Name, Task: t.ID, Volumes: map[string]string{}}
 		for _, m := range gained {
 			a.Volumes[path.Clean(m.Target)] = strings.Replace(m.Source, translate.Slot, slot, 1)
 		}
 		if err := d.checkNames(t.NodeID, a.Volumes); err != nil {
 			return err
 		}
-		var adopted []string
-		if err := ask(ctx, d.cli, project.CallAdopt, a, &adopted); err != nil {
+		adopted, err := composeapi.Adopt.Call(ctx, meshapi.New(d.cli.Client()), a)
+		if err != nil {
 			return fmt.Errorf("cannot keep the data that service %s has in %s on node %s: %w", name, gained[0].Target, d.hostname(t.NodeID), err)
 		}
 		// A volume that the cluster keeps needs no adoption, but a program may have filed its data there under the task's host name.

@@ -15,7 +15,8 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/compose/specs"
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/images"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
 )
 
 // facts is all that the specs of a deploy depend on. Its methods do no I/O.
@@ -41,7 +42,7 @@ type facts struct {
 	// restricted is set if the user is known to be no admin.
 	restricted bool
 	// paths has what the nodes have said about new absolute paths.
-	paths []project.Survey
+	paths []composeapi.Inventory
 }
 
 // gather completes the facts, and builds images for that. A first conversion names the images and paths to ask about, and shows mistakes
@@ -65,9 +66,10 @@ func (d *projectDeploy) gather(ctx context.Context) error {
 	}
 	specs.Pin(first.Specs, d.pinned)
 	if slices.ContainsFunc(d.written.ServiceNames(), d.claimsName) {
-		d.restricted = errdefs.IsPermissionDenied(ask(ctx, d.cli, project.CallSurvey, project.SurveyRequest{Node: "none"}, nil))
+		_, err := composeapi.Inventories.Call(ctx, meshapi.New(d.cli.Client()), composeapi.InventoryRequest{Node: "none"})
+		d.restricted = errdefs.IsPermissionDenied(err)
 	}
-	return cmp.Or(d.describeImages(ctx, first.Specs), d.surveyPaths(ctx, first.Specs))
+	return cmp.Or(d.describeImages(ctx, first.Specs), d.inventoryPaths(ctx, first.Specs))
 }
 
 // chooseBuilds decides which images are built. As in Compose, one that exists is built again only on request.

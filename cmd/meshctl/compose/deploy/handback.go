@@ -9,13 +9,14 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/projects"
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
-	"github.com/meshd/meshd/cmd/meshctl/projects"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
 // HandBack lets Docker Compose run a project that has run in place, unless it still has services. With discard, Compose gets no containers.
@@ -23,12 +24,12 @@ func HandBack(ctx context.Context, stack projects.Stack, discard bool) error {
 	if left, err := stack.Services(ctx); err != nil || len(left) > 0 {
 		return err
 	}
-	all, err := survey(ctx, stack.CLI, project.SurveyRequest{Project: stack.Name})
+	all, err := inventory(ctx, stack.CLI, composeapi.InventoryRequest{Project: stack.Name})
 	for _, s := range all {
 		if s.Error != "" && !discard {
 			fmt.Fprintln(stack.CLI.Err(), terminal.Printable("Note: if the project has run in place on node "+s.Hostname+", Docker Compose stays locked out there: "+s.Error))
 		}
-		if discard && slices.ContainsFunc(s.Containers, func(c project.Container) bool { return c.Running }) {
+		if discard && slices.ContainsFunc(s.Containers, func(c composeapi.Container) bool { return c.Running }) {
 			return fmt.Errorf("project %s runs under Docker Compose on node %s, with its volumes", stack.Name, s.Hostname)
 		}
 		if !s.Taken && (!discard || !s.Ran) {
@@ -38,7 +39,7 @@ func HandBack(ctx context.Context, stack projects.Stack, discard bool) error {
 		if err != nil {
 			return err
 		}
-		away := slices.DeleteFunc(copies, func(v report.Volume) bool {
+		away := slices.DeleteFunc(copies, func(v volumesapi.Volume) bool {
 			return discard || v.NodeID == s.NodeID || v.Remote || !slices.ContainsFunc(v.Removed, func(owner string) bool { return strings.HasPrefix(owner, stack.Name+"_") })
 		})
 		for _, v := range away {
@@ -48,7 +49,8 @@ func HandBack(ctx context.Context, stack projects.Stack, discard bool) error {
 		if len(away) > 0 {
 			continue
 		}
-		if err := ask(ctx, stack.CLI, project.CallReturn, project.Move{Project: stack.Name, Node: s.NodeID, Discard: discard}, nil); err != nil {
+		move := composeapi.Move{Project: stack.Name, Node: s.NodeID, Discard: discard}
+		if _, err := composeapi.Return.Call(ctx, meshapi.New(stack.CLI.Client()), move); err != nil {
 			return fmt.Errorf("give the project back to Docker Compose on node %s: %w", s.Hostname, err)
 		}
 		if s.Taken {
@@ -61,7 +63,7 @@ func HandBack(ctx context.Context, stack projects.Stack, discard bool) error {
 // WarnOfUndeclaredData names the volumes of databases in place that Compose would not give a new container, since no image declares them.
 func WarnOfUndeclaredData(stack projects.Stack, services []swarm.Service) {
 	for _, s := range services {
-		var image project.Image
+		var image composeapi.Image
 		if json.Unmarshal([]byte(s.Spec.Labels[label.ImageFacts]), &image) != nil || image.Data == "" || s.Spec.Labels[label.InPlace] == "" {
 			continue
 		}

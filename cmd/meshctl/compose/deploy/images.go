@@ -14,11 +14,13 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/meshd/meshd/cmd/meshctl/images"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
+	"github.com/meshd/meshd/meshd/features/images/imagesapi"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
 // runningImage returns the image that a service has now, or "".
@@ -64,7 +66,7 @@ func (d *projectDeploy) inheritImages(ctx context.Context) error {
 		if id == "" {
 			continue
 		}
-		refs, err := images.Pin(ctx, d.cli, report.PinRequest{Images: map[string]string{tag: id}, DryRun: true})
+		refs, err := images.Pin(ctx, d.cli, imagesapi.PinRequest{Images: map[string]string{tag: id}, DryRun: true})
 		if err != nil {
 			return fmt.Errorf(`service %s cannot keep the image that Compose has run: %w; run "docker compose up -d %[1]s" first`, name, err)
 		}
@@ -75,9 +77,9 @@ func (d *projectDeploy) inheritImages(ctx context.Context) error {
 
 // describeImages chooses the image of each service, and learns what it declares. Deployed services have that in a label.
 func (d *projectDeploy) describeImages(ctx context.Context, stack stacks.Specs) error {
-	d.Images = map[string]project.Image{}
+	d.Images = map[string]composeapi.Image{}
 	for name, spec := range d.deployed {
-		var known project.Image
+		var known composeapi.Image
 		_ = json.Unmarshal([]byte(spec.Labels[label.ImageFacts]), &known) // otherwise the manager is asked
 		d.Images[name] = known
 	}
@@ -88,7 +90,7 @@ func (d *projectDeploy) describeImages(ctx context.Context, stack stacks.Specs) 
 		if err != nil {
 			return fmt.Errorf("service %s: %w", name, err)
 		}
-		req := project.ImageRequest{Project: d.written.Name, Ref: ref, Auth: auth}
+		req := composeapi.ImageRequest{Project: d.written.Name, Ref: ref, Auth: auth}
 		image := d.Images[name]
 		if image.Ref == req.Ref && strings.Contains(req.Ref, "@") {
 			continue
@@ -102,7 +104,8 @@ func (d *projectDeploy) describeImages(ctx context.Context, stack stacks.Specs) 
 			image = found
 		case ctx.Err() != nil:
 			return err
-		case !d.DryRun && d.deployed[name].Name == "" && slices.ContainsFunc(d.volumes, func(v report.Volume) bool { return strings.HasPrefix(v.Name, d.written.Name+"_"+name+".") }):
+		case !d.DryRun && d.deployed[name].Name == "" &&
+			slices.ContainsFunc(d.volumes, func(v volumesapi.Volume) bool { return strings.HasPrefix(v.Name, d.written.Name+"_"+name+".") }):
 			return fmt.Errorf("service %s has data from its image's VOLUME, so the manager needs that image: %w", name, err)
 		default: // only workers may be able to get it; the volumes of the last image stay
 			d.undescribed = append(d.undescribed, name)
@@ -132,15 +135,15 @@ func (d *projectDeploy) resolve(ctx context.Context, name, written string) (stri
 }
 
 // describe asks the manager about an image, which pulls it if necessary. If that fails, a task with the image may tell.
-func (d *projectDeploy) describe(ctx context.Context, name string, req project.ImageRequest) (image project.Image, err error) {
-	err = ask(ctx, d.cli, project.CallImage, req, &image)
+func (d *projectDeploy) describe(ctx context.Context, name string, req composeapi.ImageRequest) (image composeapi.Image, err error) {
+	image, err = composeapi.InspectImage.Call(ctx, meshapi.New(d.cli.Client()), req)
 	if req.Pull = errdefs.IsNotFound(err) && !d.DryRun && strings.Contains(req.Ref, "@"); req.Pull {
 		fmt.Fprintln(d.cli.Err(), "Pulling", terminal.Printable(strings.Split(req.Ref, "@")[0]))
-		err = ask(ctx, d.cli, project.CallImage, req, &image)
+		image, err = composeapi.InspectImage.Call(ctx, meshapi.New(d.cli.Client()), req)
 	}
 	if err != nil && d.runningImage(name) == req.Ref {
 		if c, _ := firstContainer(ctx, d.cli, stacks.ServiceName(d.written.Name, name)); c.Config != nil {
-			return project.ImageOf(req.Ref, &container.Config{Volumes: c.Config.Volumes}), nil
+			return composeapi.ImageOf(req.Ref, &container.Config{Volumes: c.Config.Volumes}), nil
 		}
 	}
 	return image, err
@@ -152,12 +155,13 @@ func (d *projectDeploy) hasImage(ctx context.Context, ref string) bool {
 		return true
 	}
 	auth, _ := d.login(ref) // the deploy reports the error
-	req := project.ImageRequest{Project: d.written.Name, Ref: ref, Auth: auth}
-	if err := ask(ctx, d.cli, project.CallImage, req, nil); !errdefs.IsNotFound(err) {
+	req := composeapi.ImageRequest{Project: d.written.Name, Ref: ref, Auth: auth}
+	if _, err := composeapi.InspectImage.Call(ctx, meshapi.New(d.cli.Client()), req); !errdefs.IsNotFound(err) {
 		return true
 	}
 	req.Pull = true
-	return ask(ctx, d.cli, project.CallImage, req, nil) == nil
+	_, err := composeapi.InspectImage.Call(ctx, meshapi.New(d.cli.Client()), req)
+	return err == nil
 }
 
 // revealsVolumes reports whether the new tasks show a VOLUME that was unknown before they ran. A second deploy then keeps it.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/images"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/images/imagesapi"
 )
 
 // resolveLocally is resolve for the pull policy "never". It chooses an image of the cluster, which nodes get from each other. Without
@@ -29,7 +29,7 @@ func (d *projectDeploy) resolveLocally(ctx context.Context, name, written string
 	case hasDigest:
 		ref, err = d.pinDigest(ctx, exact)
 	default:
-		err = meshapi.New(d.cli.Client()).Get(ctx, report.LocalImagePath, url.Values{"name": {written}}, &ref)
+		ref, err = imagesapi.Local.Query(url.Values{"name": {written}}).Do(ctx, meshapi.New(d.cli.Client()))
 	}
 	switch {
 	case ref != "":
@@ -49,6 +49,6 @@ func (d *projectDeploy) pinDigest(ctx context.Context, image reference.Canonical
 		return "", err
 	}
 	tag := reference.FamiliarName(image) + ":" + strings.Replace(image.Digest().String(), ":", "-", 1)
-	refs, err := images.Pin(ctx, d.cli, report.PinRequest{Images: map[string]string{tag: local.ID}, DryRun: true})
+	refs, err := images.Pin(ctx, d.cli, imagesapi.PinRequest{Images: map[string]string{tag: local.ID}, DryRun: true})
 	return refs[tag], err
 }

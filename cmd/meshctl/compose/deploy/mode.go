@@ -20,27 +20,23 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
+	"github.com/meshd/meshd/meshd/features/volumes/volumesapi"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
 // site is what the cluster has of a project, beside its services.
 type site struct {
-	volumes []report.Volume
+	volumes []volumesapi.Volume
 	nodes   []swarm.Node
 	// here describes the node of a project in place.
-	here project.Survey
+	here composeapi.Inventory
 }
 
-// ask makes one of the calls in package project.
-func ask(ctx context.Context, cli command.Cli, call string, in, out any) error {
-	return meshapi.New(cli.Client()).Post(ctx, project.Path+call, in, out)
-}
-
-// survey returns what the nodes have, or nothing if the user is no admin.
-func survey(ctx context.Context, cli command.Cli, req project.SurveyRequest) (all []project.Survey, err error) {
-	err = ask(ctx, cli, project.CallSurvey, req, &all)
+// inventory returns what the nodes have, or nothing if the user is no admin.
+func inventory(ctx context.Context, cli command.Cli, req composeapi.InventoryRequest) ([]composeapi.Inventory, error) {
+	all, err := composeapi.Inventories.Call(ctx, meshapi.New(cli.Client()), req)
 	if errdefs.IsPermissionDenied(err) {
 		return nil, nil
 	}
@@ -48,9 +44,9 @@ func survey(ctx context.Context, cli command.Cli, req project.SurveyRequest) (al
 }
 
 // listVolumes returns the copies of volumes on which tasks may start.
-func listVolumes(ctx context.Context, cli command.Cli) (all []report.Volume, err error) {
-	err = meshapi.New(cli.Client()).Get(ctx, "/mesh/volumes", nil, &all)
-	return slices.DeleteFunc(all, func(v report.Volume) bool { return v.Released || v.Invalid }), err
+func listVolumes(ctx context.Context, cli command.Cli) ([]volumesapi.Volume, error) {
+	all, err := volumesapi.List.Do(ctx, meshapi.New(cli.Client()))
+	return slices.DeleteFunc(all, func(v volumesapi.Volume) bool { return v.Released || v.Invalid }), err
 }
 
 // locate decides whether the project is sent or runs in place. A project keeps its mode, also after "down".
@@ -62,7 +58,7 @@ func (d *projectDeploy) locate(ctx context.Context, p *types.Project) (err error
 	d.nodes, d.Volumes = nodes.Items, d.knownVolumes()
 	node, dir := d.storedPlace()
 	asked, sent := d.InPlace || d.TakeOver, d.sentData(p)
-	req := project.SurveyRequest{Project: p.Name, Paths: []string{p.WorkingDir}}
+	req := composeapi.InventoryRequest{Project: p.Name, Paths: []string{p.WorkingDir}}
 	switch {
 	case asked && sent != "":
 		return fmt.Errorf(`project %s cannot run in place, because %s: run "meshctl compose down", copy the data here with "meshctl volume export", and remove the volume`, p.Name, sent)
@@ -72,13 +68,13 @@ func (d *projectDeploy) locate(ctx context.Context, p *types.Project) (err error
 	default:
 		req.Node = node
 	}
-	all, err := survey(ctx, d.cli, req)
+	all, err := inventory(ctx, d.cli, req)
 	if err != nil {
 		return err
 	}
 	for _, s := range all {
 		switch {
-		case s.Machine == project.ThisMachine() && s.Inodes[p.WorkingDir] == translate.Inode(p.WorkingDir) && sent == "":
+		case s.Machine == composeapi.ThisMachine() && s.Inodes[p.WorkingDir] == translate.Inode(p.WorkingDir) && sent == "":
 			d.here = s
 		case s.Error != "" && s.NodeID == node && !asked:
 			return fmt.Errorf("project %s runs in place on node %s: %s", p.Name, s.Hostname, s.Error)
@@ -110,18 +106,18 @@ func (d *projectDeploy) chooseMode(ctx context.Context, p *types.Project, node, 
 	case asked && d.here.NodeID == "":
 		return errors.New("a project runs in place only if an admin starts it on a node, in a directory of that node")
 	case asked:
-	case node != "" && (d.here.NodeID != node || dir != "" && !project.SameSource(dir, p.WorkingDir)):
+	case node != "" && (d.here.NodeID != node || dir != "" && !composeapi.SameSource(dir, p.WorkingDir)):
 		return fmt.Errorf("project %s runs in place in %s on node %s: run this command there, as an admin. If you have moved the directory with its data, add --in-place",
 			p.Name, cmp.Or(dir, "a directory"), d.hostname(node))
 	case node == "" && (d.here.NodeID == "" || !d.needsPlace(p)):
 		return nil
 	}
 	d.Empty = d.here.Empty
-	d.Node, d.Shared = d.here.NodeID, map[string]project.Network{}
+	d.Node, d.Shared = d.here.NodeID, map[string]composeapi.Network{}
 	borrowed, err := d.cli.Client().NetworkList(ctx, client.NetworkListOptions{Filters: client.Filters{}.Add("label", convert.LabelNamespace+"="+p.Name)})
 	for _, n := range p.Networks {
 		if d.here.Networks[n.Name].Shared || slices.ContainsFunc(borrowed.Items, func(o network.Summary) bool { return o.Labels[label.EngineNetwork] == n.Name }) {
-			d.Shared[n.Name] = project.Network{Shared: true, Internal: d.here.Networks[n.Name].Internal}
+			d.Shared[n.Name] = composeapi.Network{Shared: true, Internal: d.here.Networks[n.Name].Internal}
 		}
 	}
 	return cmp.Or(err, d.checkContainers())
@@ -146,7 +142,7 @@ func (d *projectDeploy) storedPlace() (node, dir string) {
 			return node, dir
 		}
 	}
-	isDirectory := func(v report.Volume) bool { return project.IsDirectory(d.written.Name, v.Name) }
+	isDirectory := func(v volumesapi.Volume) bool { return kept.IsDirectory(d.written.Name, v.Name) }
 	if i := slices.IndexFunc(d.volumes, isDirectory); i >= 0 && len(d.deployed) == 0 {
 		node = d.volumes[i].NodeID
 	}

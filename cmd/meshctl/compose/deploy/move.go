@@ -15,16 +15,16 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // planMove returns the request that takes the project from Compose.
-func (d *projectDeploy) planMove(stack translate.Result) (project.Move, error) {
+func (d *projectDeploy) planMove(stack translate.Result) (composeapi.Move, error) {
 	p := d.written
-	move := project.Move{
-		Project: p.Name, Node: d.Node, Stop: d.TakeOver, Client: project.Process(strconv.Itoa(os.Getpid())), Rename: map[string]string{},
+	move := composeapi.Move{
+		Project: p.Name, Node: d.Node, Stop: d.TakeOver, Client: composeapi.Process(strconv.Itoa(os.Getpid())), Rename: map[string]string{},
 		Shared: slices.Collect(maps.Keys(d.Shared)), Missing: stack.Missing, Directories: d.directories(stack.Specs),
 	}
 	for name, n := range d.here.Networks {
@@ -34,7 +34,7 @@ func (d *projectDeploy) planMove(stack translate.Result) (project.Move, error) {
 	}
 	for name, s := range p.AllServices() {
 		for slot := 1; slot <= max(1, s.GetScale()); slot++ {
-			c := project.Container{Service: name, Slot: slot, Tag: d.composeImage(s)}
+			c := composeapi.Container{Service: name, Slot: slot, Tag: d.composeImage(s)}
 			c.Name = cmp.Or(s.ContainerName, fmt.Sprintf("%s-%s-%d", p.Name, name, slot))
 			if _, chosen := p.Services[name]; chosen {
 				c.Image, c.Sources, c.Writes = d.Images[name].Ref, mountsOf(stack.Project, c), writesOf(stack.Project, c)
@@ -51,7 +51,7 @@ func (d *projectDeploy) planMove(stack translate.Result) (project.Move, error) {
 		}
 		dir := translate.DataDirectory(d.Images[c.Service], p.Services[c.Service])
 		if dir != "" && c.Mounts[dir] == "" && next[dir] == d.keptVolume(c, dir) {
-			move.Copy = append(move.Copy, project.Copy{Service: c.Service, Slot: c.Slot, Path: dir, Volume: next[dir]})
+			move.Copy = append(move.Copy, composeapi.Copy{Service: c.Service, Slot: c.Slot, Path: dir, Volume: next[dir]})
 			if err := d.checkNames(move.Node, map[string]string{dir: next[dir]}); err != nil {
 				return move, err
 			}
@@ -78,12 +78,12 @@ func (d *facts) directories(stack stacks.Specs) (all []mount.Mount) {
 
 // matchMounts adds the anonymous volumes of a container to rename. It returns an error if the container runs with data that its service
 // would not get, as with other files or variables.
-func (d *projectDeploy) matchMounts(c project.Container, next, rename map[string]string) error {
+func (d *projectDeploy) matchMounts(c composeapi.Container, next, rename map[string]string) error {
 	declared := slices.Collect(maps.Values(d.written.Volumes))
 	for target, source := range c.Mounts {
 		named := slices.ContainsFunc(declared, func(v types.VolumeConfig) bool { return v.Name == next[target] })
 		switch {
-		case project.SameSource(source, next[target]):
+		case composeapi.SameSource(source, next[target]):
 		case volumes.Anonymous(source) && next[target] != "" && !named && !path.IsAbs(next[target]):
 			rename[source] = next[target]
 		case c.Running:
@@ -97,7 +97,7 @@ func (d *projectDeploy) matchMounts(c project.Container, next, rename map[string
 }
 
 // mountsOf returns the sources of the mounts that the task for a container gets, by target.
-func mountsOf(p *types.Project, c project.Container) map[string]string {
+func mountsOf(p *types.Project, c composeapi.Container) map[string]string {
 	sources := map[string]string{}
 	for _, v := range p.Services[c.Service].Volumes {
 		sources[path.Clean(v.Target)] = strings.Replace(cmp.Or(p.Volumes[v.Source].Name, v.Source), translate.Slot, strconv.Itoa(c.Slot), 1)
@@ -106,7 +106,7 @@ func mountsOf(p *types.Project, c project.Container) map[string]string {
 }
 
 // writesOf is like mountsOf, for the writable mounts that the container would have under Compose too.
-func writesOf(p *types.Project, c project.Container) map[string]string {
+func writesOf(p *types.Project, c composeapi.Container) map[string]string {
 	sources := mountsOf(p, c)
 	for _, v := range p.Services[c.Service].Volumes {
 		if v.ReadOnly || v.Source == "" || strings.HasPrefix(v.Target, label.OwnTargets) {
@@ -116,7 +116,7 @@ func writesOf(p *types.Project, c project.Container) map[string]string {
 	return sources
 }
 
-func (d *projectDeploy) keptVolume(c project.Container, target string) string {
+func (d *projectDeploy) keptVolume(c composeapi.Container, target string) string {
 	s := d.written.AllServices()[c.Service]
 	s.Name = c.Service // it may have left the project
 	return strings.Replace(d.KeptVolume(d.written, s, target), translate.Slot, strconv.Itoa(c.Slot), 1)

@@ -14,9 +14,9 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
@@ -150,9 +150,9 @@ func mounts(c *swarm.ContainerSpec, source string) bool {
 	return slices.ContainsFunc(c.Mounts, func(m mount.Mount) bool { return m.Source == source })
 }
 
-// surveyPaths asks the nodes about the fresh paths of all services.
-func (d *projectDeploy) surveyPaths(ctx context.Context, stack stacks.Specs) (err error) {
-	req := project.SurveyRequest{Project: stack.Name}
+// inventoryPaths asks the nodes about the fresh paths of all services.
+func (d *projectDeploy) inventoryPaths(ctx context.Context, stack stacks.Specs) (err error) {
+	req := composeapi.InventoryRequest{Project: stack.Name}
 	for name, s := range stack.Services {
 		if allowed, placed := d.allowedNodes(&s.ServiceSpec); placed {
 			_, fresh := d.pathsOf(name, &s.ServiceSpec, allowed)
@@ -160,19 +160,19 @@ func (d *projectDeploy) surveyPaths(ctx context.Context, stack stacks.Specs) (er
 		}
 	}
 	if len(req.Paths) > 0 {
-		d.paths, err = survey(ctx, d.cli, req)
+		d.paths, err = inventory(ctx, d.cli, req)
 	}
 	return err
 }
 
 // answers returns what some nodes have said about paths.
-func (d *facts) answers(nodes []string) []project.Survey {
-	return slices.DeleteFunc(slices.Clone(d.paths), func(s project.Survey) bool { return !slices.Contains(nodes, s.NodeID) })
+func (d *facts) answers(nodes []string) []composeapi.Inventory {
+	return slices.DeleteFunc(slices.Clone(d.paths), func(s composeapi.Inventory) bool { return !slices.Contains(nodes, s.NodeID) })
 }
 
 // findPaths adds the fresh paths of a service to data. It reports whether one needs a constraint.
-func (d *facts) findPaths(name string, fresh []string, all []project.Survey, data map[string][]string) (tied bool, _ error) {
-	silent := slices.IndexFunc(all, func(s project.Survey) bool { return s.Error != "" })
+func (d *facts) findPaths(name string, fresh []string, all []composeapi.Inventory, data map[string][]string) (tied bool, _ error) {
+	silent := slices.IndexFunc(all, func(s composeapi.Inventory) bool { return s.Error != "" })
 	for _, path := range fresh {
 		for _, s := range all {
 			if _, has := s.Inodes[path]; has {
@@ -187,7 +187,7 @@ func (d *facts) findPaths(name string, fresh []string, all []project.Survey, dat
 		case n > 1 && n < len(all) && silent < 0:
 			return false, fmt.Errorf("%s has files on %d of %d nodes: name the right ones in a constraint", path, n, len(all))
 		default:
-			lacks := func(s project.Survey) bool { return s.Error == "" && !slices.Contains(data[path], s.NodeID) }
+			lacks := func(s composeapi.Inventory) bool { return s.Error == "" && !slices.Contains(data[path], s.NodeID) }
 			tied = tied || n == 1 || n > 1 && slices.ContainsFunc(all, lacks)
 		}
 	}

@@ -158,8 +158,7 @@ func (d *projectDeploy) wasRolledBack(ctx context.Context, name, built string) b
 	if d.Build || built == "" || built == running {
 		return false
 	}
-	var history []report.Deploy // stays empty for managers that keep none
-	_ = meshapi.New(d.cli.Client()).Get(ctx, report.StacksPath+d.written.Name+"/history", nil, &history)
+	history, _ := report.ListDeploys.For(d.written.Name).Do(ctx, meshapi.New(d.cli.Client())) // it is empty if the manager keeps none
 	for i := 1; i < len(history); i++ {
 		if history[i].Restores != 0 && history[i].Images[deployed] == running && history[i-1].Images[deployed] == built {
 			return true

@@ -13,11 +13,11 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/projects"
 	"github.com/meshd/meshd/cmd/meshctl/images"
-	"github.com/meshd/meshd/cmd/meshctl/projects"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
-	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
+	"github.com/meshd/meshd/meshd/features/images/imagesapi"
 )
 
 // rendering is a project with its specs, for commands that use only a part of them.
@@ -40,7 +40,7 @@ func (o *Project) CurrentFiles(ctx context.Context, cli command.Cli, services []
 		return nil, err
 	}
 	// The empty request changes nothing, and is refused for operators.
-	if _, err := images.Pin(ctx, cli, report.PinRequest{}); p == nil || errdefs.IsPermissionDenied(err) {
+	if _, err := images.Pin(ctx, cli, imagesapi.PinRequest{}); p == nil || errdefs.IsPermissionDenied(err) {
 		fmt.Fprintln(cli.Err(), "Warning: mounted files keep their deployed content: sending them needs the role deployer, and -f beside -p")
 		return nil, nil
 	}
@@ -62,7 +62,8 @@ func (o *Project) refresher(ctx context.Context, cli command.Cli, names []string
 		return nil, err
 	}
 	var dir string
-	if d.Node, dir = d.storedPlace(); dir != "" && !project.SameSource(dir, d.loaded.WorkingDir) {
+	d.Node, dir = d.storedPlace()
+	if dir != "" && !composeapi.SameSource(dir, d.loaded.WorkingDir) {
 		fmt.Fprintf(cli.Err(), "Warning: secrets and configs keep their deployed content, because the project runs in place in %q\n", dir)
 		return nil, nil
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
 )
 
 // addVolumes adds the mounts of "run -v" to a template. They replace what it has at their targets.
@@ -52,8 +52,8 @@ func (r *rendering) addVolumes(ctx context.Context, t *swarm.TaskSpec, volumes [
 // bindHere keeps a task on this machine. Like Compose, it creates a directory for each path that is missing.
 func (r *rendering) bindHere(ctx context.Context, t *swarm.TaskSpec, paths []string) error {
 	const advice = "pass the data through the command's input or output"
-	nodes, err := survey(ctx, r.cli, project.SurveyRequest{Project: r.written.Name})
-	i := slices.IndexFunc(nodes, func(s project.Survey) bool { return s.Machine == project.ThisMachine() })
+	nodes, err := inventory(ctx, r.cli, composeapi.InventoryRequest{Project: r.written.Name})
+	i := slices.IndexFunc(nodes, func(s composeapi.Inventory) bool { return s.Machine == composeapi.ThisMachine() })
 	if i < 0 {
 		return cmp.Or(err, errors.New("--volume: only an admin on a node can mount a path; "+advice))
 	}

@@ -10,15 +10,15 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/projects"
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/cmd/meshctl/projects"
 	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/internal/phrase"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
 // checkContainers returns an error unless the deploy may take the place of Compose's containers on this node.
@@ -27,7 +27,7 @@ func (d *projectDeploy) checkContainers() error {
 		switch _, chosen := d.written.Services[c.Service]; {
 		case c.OneOff:
 			return fmt.Errorf("nothing was changed, because Docker Compose runs a command in the container %s: wait for its end", c.Name)
-		case c.Directory != "" && !project.SameSource(c.Directory, d.written.WorkingDir) && !d.InPlace:
+		case c.Directory != "" && !composeapi.SameSource(c.Directory, d.written.WorkingDir) && !d.InPlace:
 			return fmt.Errorf("nothing was changed, because Docker Compose has run project %s in %s: run this command there, or add --in-place", d.written.Name, c.Directory)
 		case c.Running && len(d.deployed) > 0:
 			return fmt.Errorf(`nothing was changed, because both Docker Compose and the cluster have project %s: stop the container %s, or run "meshctl compose down" and then take it over`,
@@ -51,7 +51,7 @@ func (d *projectDeploy) takingOver(ctx context.Context, stack translate.Result, 
 	if err == nil && (d.DryRun || len(d.here.Containers) > 0) {
 		err = d.rehearse(ctx, move, stack)
 	}
-	running := slices.ContainsFunc(d.here.Containers, func(c project.Container) bool { return c.Running })
+	running := slices.ContainsFunc(d.here.Containers, func(c composeapi.Container) bool { return c.Running })
 	if err == nil && len(d.here.Containers) > 0 && len(d.deployed) == 0 {
 		d.warnOfEngineSocket(ctx)
 		err = d.checkPorts(ctx, stack)
@@ -71,7 +71,9 @@ func (d *projectDeploy) takingOver(ctx context.Context, stack translate.Result, 
 		defer signal.Stop(hangUps)
 		fmt.Fprintln(d.cli.Out(), "Stopping the containers of Docker Compose")
 	}
-	if err = ask(ctx, d.cli, project.CallTake, move, nil); err == nil {
+	api := meshapi.New(d.cli.Client())
+	_, err = composeapi.Take.Call(ctx, api, move)
+	if err == nil {
 		err = deploy()
 	} else if len(d.deployed) > 0 {
 		return err
@@ -86,7 +88,7 @@ func (d *projectDeploy) takingOver(ctx context.Context, stack translate.Result, 
 			return errors.Join(err, undo(ctx, stack, move.Node, running))
 		}
 	}
-	failure := ask(ctx, d.cli, project.CallFinish, project.Move{Project: move.Project, Node: move.Node}, nil)
+	_, failure := composeapi.Finish.Call(ctx, api, composeapi.Move{Project: move.Project, Node: move.Node})
 	if len(d.here.Containers) > 0 && failure == nil {
 		fmt.Fprintln(d.cli.Out(), `Docker Compose cannot start this project until "meshctl compose down". What its containers had outside of volumes is in the images before-meshd.`)
 	}
@@ -121,8 +123,8 @@ func (d *projectDeploy) checkPorts(ctx context.Context, stack translate.Result) 
 }
 
 // rehearse makes the checks of the node and of the manager before anything is stopped.
-func (d *projectDeploy) rehearse(ctx context.Context, move project.Move, stack translate.Result) error {
-	err := ask(ctx, d.cli, project.CallCheck, move, nil)
+func (d *projectDeploy) rehearse(ctx context.Context, move composeapi.Move, stack translate.Result) error {
+	_, err := composeapi.Check.Call(ctx, meshapi.New(d.cli.Client()), move)
 	if err == nil && !d.DryRun {
 		var result stacks.Result
 		result, err = d.send(ctx, stack.Specs, true)
@@ -152,7 +154,8 @@ func (d *projectDeploy) unhealthyAsBefore(err error) bool {
 		return !slices.ContainsFunc(joined.Unwrap(), func(one error) bool { return !d.unhealthyAsBefore(one) })
 	}
 	unhealthy, ok := errors.AsType[rollout.UnhealthyError](err)
-	return ok && slices.ContainsFunc(d.here.Containers, func(c project.Container) bool { return c.Unhealthy && c.Service == d.local(unhealthy.Service) })
+	return ok && slices.ContainsFunc(d.here.Containers,
+		func(c composeapi.Container) bool { return c.Unhealthy && c.Service == d.local(unhealthy.Service) })
 }
 
 func undo(ctx context.Context, stack projects.Stack, node string, running bool) (err error) {
@@ -160,7 +163,7 @@ func undo(ctx context.Context, stack projects.Stack, node string, running bool) 
 		err = stack.Down(ctx, projects.DownOptions{})
 	}
 	if err == nil {
-		err = ask(ctx, stack.CLI, project.CallReturn, project.Move{Project: stack.Name, Node: node, Start: true}, nil)
+		_, err = composeapi.Return.Call(ctx, meshapi.New(stack.CLI.Client()), composeapi.Move{Project: stack.Name, Node: node, Start: true})
 	}
 	if err != nil {
 		return fmt.Errorf(`the project is NOT back under Docker Compose: %w; run "meshctl compose down", and then "docker compose up -d"`, err)

@@ -1,8 +1,15 @@
-// Package deploy brings a Compose project to the cluster: it has "up", "run" and "pull", and sends files again for "restart".
+// Package deploy deploys a Compose project to the cluster. It does the work of "meshctl compose up", "run" and "pull", and sends changed
+// files again for "restart".
 //
-// Up has four steps. It loads the project, gathers facts (facts.go, with mode.go and images.go), translates both to specs (specs.go, with
-// place.go), and applies these (apply.go). The last step keeps the data of running tasks (adopt.go) and of Docker Compose's containers
-// (takeover.go, with move.go). handback.go is the way back.
+// Up has four steps:
+//
+//   - It loads the project.
+//   - It gathers facts about the cluster and the images (facts.go, mode.go, images.go).
+//   - It translates the project and the facts to the specs of a stack (specs.go, place.go).
+//   - It applies the specs (apply.go). This step keeps the data of running tasks (adopt.go) and of Docker Compose's containers
+//     (takeover.go, move.go).
+//
+// HandBack returns a project to Docker Compose.
 package deploy
 
 import (

@@ -1,7 +1,7 @@
-// Package specs turns what a loader has read into the specs of a stack. It does no I/O.
+// Package specs converts a loaded Compose file into the specs of a stack. It does no I/O.
 //
-// FromConfig takes the result of Docker's loader, and FromProject that of compose-go. Convert lets Docker's library convert the keys of
-// format 3.x, so that they mean the same as for "docker stack", and then adds the others.
+// FromConfig takes the result of Docker's loader, and FromProject takes the result of compose-go. Convert lets Docker's library convert the
+// keys of format 3.x, so that they mean the same as for "docker stack". It then adds the other keys.
 package specs
 
 import (

@@ -9,7 +9,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/mount"
 
-	facts "github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
 	"github.com/meshd/meshd/orchestrator/volumes/database"
 	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
@@ -133,7 +133,7 @@ func mayHaveData(v types.ServiceVolumeConfig) bool {
 }
 
 // DataDirectory returns where the database of a service has its data if its image declares no VOLUME for that. Otherwise it returns "".
-func DataDirectory(image facts.Image, s types.ServiceConfig) string {
+func DataDirectory(image composeapi.Image, s types.ServiceConfig) string {
 	c := database.Container{WorkingDir: cmp.Or(s.WorkingDir, image.Data), Cmd: s.Command, Env: []string{"PGDATA=" + image.Data}}
 	c.Env = append(c.Env, s.Environment.ToMapping().Values()...)
 	if len(c.Cmd) == 0 || strings.HasPrefix(c.Cmd[0], "-") {

@@ -13,7 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	facts "github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
 // SentVolumes returns the volumes that may stand for the relative paths of a project that is sent, with these paths.
@@ -73,7 +73,7 @@ func (s *service) inPlace(key string, v types.ServiceVolumeConfig) {
 	if !s.p.isLocal(v) && strings.HasPrefix(source, "/tmp/") { // it is meant to vanish
 		return
 	}
-	family := facts.DirectoryPrefix + s.p.nameFor(s.p.shown(source)) + "-"
+	family := kept.DirectoryPrefix + s.p.nameFor(s.p.shown(source)) + "-"
 	name := fmt.Sprintf("%s%.4x", family, sha256.Sum256([]byte(s.p.disk.resolve(source))))
 	if !v.ReadOnly && !slices.Contains(s.p.known.Volumes[s.p.Name+"_"+name], s.p.known.Node) && s.p.disk.isEmpty(source) {
 		for other, nodes := range s.p.known.Volumes {

@@ -1,5 +1,5 @@
-// Package translate turns a Compose project into the specs of a stack with the same effect. It reports each key that has another effect
-// or none. It is pure: the result depends only on the project and on Facts.
+// Package translate turns a Compose project into the specs of a stack that behaves as the project does under Docker Compose. It reports
+// each key that has a different effect or none. The result depends only on the project and on Facts, which the caller gathers.
 package translate
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/swarm"
 
-	facts "github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
 )
 
 // Note tells the user how a key differs from Compose.
@@ -36,13 +36,13 @@ type Facts struct {
 	// Node is the ID of the node on which the project runs in place, or "" if its files are sent.
 	Node string
 	// Shared has the networks of that node's engine that stay there, by name.
-	Shared map[string]facts.Network
+	Shared map[string]composeapi.Network
 	// Volumes has the IDs of the nodes with a copy of each volume. One that is deployed may have none yet.
 	Volumes map[string][]string
 	// Empty lists the volumes for directories in place that had no files.
 	Empty []string
 	// Images has what the images declare, by service.
-	Images map[string]facts.Image
+	Images map[string]composeapi.Image
 	// Hostnames has the names that services keep from earlier containers.
 	Hostnames map[string]string
 }

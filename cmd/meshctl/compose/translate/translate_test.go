@@ -12,8 +12,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
 	"github.com/meshd/meshd/orchestrator/limits"
-	facts "github.com/meshd/meshd/orchestrator/protocol/project"
 )
 
 func projectFiles(t *testing.T) string {
@@ -58,9 +58,9 @@ func translated(t *testing.T, dir, text string, known Facts) string {
 func TestKeys(t *testing.T) {
 	dir := projectFiles(t)
 	t.Setenv("HOME", dir)
-	redis := Facts{Images: map[string]facts.Image{"a": {Volumes: []string{"/data"}, Server: []string{"redis-server"}}}}
-	redis8 := Facts{Images: map[string]facts.Image{"a": {Data: "/data", Server: []string{"redis-server"}}}}
-	inPlace := Facts{Node: "n1", Shared: map[string]facts.Network{"proxy": {Shared: true}}}
+	redis := Facts{Images: map[string]composeapi.Image{"a": {Volumes: []string{"/data"}, Server: []string{"redis-server"}}}}
+	redis8 := Facts{Images: map[string]composeapi.Image{"a": {Data: "/data", Server: []string{"redis-server"}}}}
+	inPlace := Facts{Node: "n1", Shared: map[string]composeapi.Network{"proxy": {Shared: true}}}
 	earlier := Facts{Volumes: map[string][]string{"p_" + anonymousVolume(&types.Project{Name: "p"}, "a", "/anon"): nil}}
 	for _, c := range []struct {
 		a, b, top, want, not string
@@ -96,8 +96,8 @@ func TestKeys(t *testing.T) {
 		{known: redis8, want: `name:p_a.data-bd47413b-{{.Task.Slot}}`, not: "LOSES"},
 		{known: redis8, a: "command: --dir /srv/db", want: "name:p_a.srv-db-", not: "a.data"},
 		{known: redis8, a: "volumes: [/srv:/data]", not: "a.data|LOSES"},
-		{known: Facts{Images: map[string]facts.Image{"a": {Data: "/srv/pg/data"}}}, a: "volumes: [/srv:/srv/pg]", not: "a.srv-pg"},
-		{known: Facts{Images: map[string]facts.Image{"a": {Server: []string{"redis-server"}}}}, want: "a.image .*LOSES"},
+		{known: Facts{Images: map[string]composeapi.Image{"a": {Data: "/srv/pg/data"}}}, a: "volumes: [/srv:/srv/pg]", not: "a.srv-pg"},
+		{known: Facts{Images: map[string]composeapi.Image{"a": {Server: []string{"redis-server"}}}}, want: "a.image .*LOSES"},
 		{known: inPlace, a: "extra_hosts: ['host.docker.internal:host-gateway']", want: "node.id==n1"},
 		{a: "links: [b:x], hostname: x", want: `refused services.a.links.0`},
 		{a: `restart: "no", shm_size: 1m`, want: `mesh.once:true.*/dev/shm:size=1048576`},

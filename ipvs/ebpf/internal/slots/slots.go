@@ -1,4 +1,5 @@
-// Package slots turns the algorithm and the weights of a service into a list of backends.
+// Package slots converts a service's balancing algorithm and backend weights into the list of backends from which the
+// eBPF programs choose.
 package slots
 
 import (

@@ -23,7 +23,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
-	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 // New returns a manager and its control plane, with a swarm of two nodes that has only the ingress network.
@@ -68,13 +67,14 @@ type Node struct {
 	AttachErr error
 }
 
-// Status implements member.Node, as do the methods below.
+// Status implements member.Node.
 func (n *Node) Status() member.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.status
 }
 
+// Init implements member.Node.
 func (n *Node) Init(context.Context, swarm.InitRequest) (string, error) {
 	if n.InitErr != nil {
 		return "", n.InitErr
@@ -82,6 +82,7 @@ func (n *Node) Init(context.Context, swarm.InitRequest) (string, error) {
 	return "node1id", nil
 }
 
+// Attach implements member.Node.
 func (n *Node) Attach(_ context.Context, r protocol.AttachRequest) (agent.AttachmentPlan, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -89,8 +90,10 @@ func (n *Node) Attach(_ context.Context, r protocol.AttachRequest) (agent.Attach
 	return n.Plan, n.AttachErr
 }
 
+// Join implements member.Node.
 func (n *Node) Join(context.Context, swarm.JoinRequest) error { return n.JoinErr }
 
+// ShutDown implements member.Node.
 func (n *Node) ShutDown(context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -98,6 +101,7 @@ func (n *Node) ShutDown(context.Context) error {
 	return nil
 }
 
+// Leave implements member.Node.
 func (n *Node) Leave(context.Context, bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -105,6 +109,7 @@ func (n *Node) Leave(context.Context, bool) error {
 	return n.LeaveErr
 }
 
+// Restore implements member.Node.
 func (n *Node) Restore(_ context.Context, state *store.Store, r member.RestoreRequest) (member.Restored, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -112,6 +117,7 @@ func (n *Node) Restore(_ context.Context, state *store.Store, r member.RestoreRe
 	return member.Restored{NodeID: "node1id"}, n.RestoreErr
 }
 
+// Unlock implements member.Node.
 func (n *Node) Unlock(_ context.Context, key string) error {
 	if key != "right" {
 		return errdefs.ErrUnauthenticated.WithMessage("invalid key provided")
@@ -120,6 +126,7 @@ func (n *Node) Unlock(_ context.Context, key string) error {
 	return nil
 }
 
+// Manager implements member.Node.
 func (n *Node) Manager() (member.Control, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -138,9 +145,9 @@ type Control struct {
 	*storetest.Proposer
 	store      *store.Store
 	journal    *journal.Journal
-	opening    sync.Once
-	target     *target.Server
 	BarrierErr error
+	// FeatureParts are the parts beside the Control itself, which is a member.Waker.
+	FeatureParts []any
 	// Barriers counts the calls of Barrier.
 	Barriers atomic.Int64
 	// JustStarted is the opposite of the result of HasCaughtUp.
@@ -156,13 +163,8 @@ type Control struct {
 	RevokedAgo time.Duration
 }
 
-// Vault implements member.Control. Other managers accept every target.
-func (c *Control) Vault() *target.Server {
-	c.opening.Do(func() {
-		c.target = target.New(target.Config{Store: c.store, Proposer: c, Confirm: c.Barrier, Call: func(context.Context, string, string, any, any) error { return nil }})
-	})
-	return c.target
-}
+// Parts implements member.Control.
+func (c *Control) Parts() []any { return append([]any{c}, c.FeatureParts...) }
 
 // Probe implements member.Control.
 func (c *Control) Probe(ctx context.Context) consensus.Rest {
@@ -206,11 +208,12 @@ func (t Tunnels) RoundTrip(r *http.Request) (*http.Response, error) {
 	return http.DefaultTransport.RoundTrip(r)
 }
 
-// Lags implements member.Control, as do the methods below.
+// Lags implements member.Control.
 func (c *Control) Lags(context.Context) ([]string, []dispatcher.Lag, error) {
 	return []string{"node1"}, []dispatcher.Lag{{Node: "node1", Network: "front", Held: 3, Revision: 4}}, nil
 }
 
+// Enforcement implements member.Control.
 func (c *Control) Enforcement(context.Context) (protocol.Enforcement, error) { return c.Enforced, nil }
 
 // Revocations implements member.Control.
@@ -222,10 +225,13 @@ func (c *Control) Revocations(context.Context) ([]dispatcher.Revocation, error) 
 	return []dispatcher.Revocation{{Names: c.Revoked, Time: time.Now().Add(-c.RevokedAgo), Missing: down}}, nil
 }
 
+// Nodes implements member.Control.
 func (c *Control) Nodes() http.RoundTripper { return c.Tunnels }
 
+// Store implements member.Control.
 func (c *Control) Store() *store.Store { return c.store }
 
+// Journal implements member.Control.
 func (c *Control) Journal() *journal.Journal { return c.journal }
 
 // Barrier implements member.Control.
@@ -234,6 +240,7 @@ func (c *Control) Barrier(context.Context) error {
 	return c.BarrierErr
 }
 
+// Leader implements member.Control.
 func (c *Control) Leader() (string, string) { return "node1id", "192.0.2.1:2377" }
 
 // HasCaughtUp implements member.Control.
@@ -391,7 +398,7 @@ func PlanFor(networks ...string) agent.AttachmentPlan {
 	return p
 }
 
-// Wake implements member.Control.
+// Wake implements member.Waker.
 func (c *Control) Wake(ctx context.Context, serviceID, cause string) error {
 	return store.Transact(ctx, c.Store(), c, func(tx *store.Tx) error {
 		services.Wake(tx, serviceID, cause)
@@ -399,7 +406,7 @@ func (c *Control) Wake(ctx context.Context, serviceID, cause string) error {
 	})
 }
 
-// WhyAwake implements member.Control.
+// WhyAwake implements member.Waker.
 func (c *Control) WhyAwake(context.Context, []string) map[string]string { return nil }
 
 // Service returns the service with a name, or nil if there is none.

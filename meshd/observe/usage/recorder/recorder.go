@@ -1,7 +1,8 @@
-// Package recorder measures the processor time and memory of a node's tasks, and keeps their history in memory.
+// Package recorder measures the CPU time and memory usage of a node's tasks, and keeps their history in memory.
 //
-// It reads three files of each task's cgroup, so the engine has no work with it. A task is forgotten when its cgroup is gone. Each sample
-// is also added to a series of the task's service, which keeps the past of any number of replaced tasks in constant space.
+// A [Recorder] reads three files of each task's cgroup, so it puts no load on the Docker Engine. It forgets a task when the cgroup is gone.
+// It also adds each sample to a time series of the task's service, which keeps the history of any number of replaced tasks in constant
+// space.
 package recorder
 
 import (

@@ -98,7 +98,7 @@ func (p *Plan) network(t agent.Task) error {
 		}
 		if eth0 < 0 && leadsOutByEth0(t) {
 			settings.DriverOpts[netopt.Interface] = "eth" + strconv.Itoa(i+1)
-			if i == len(others) && !t.WayOut { // otherwise a network of the engine leads outside
+			if i == len(others) && !t.HasGateway { // otherwise a network of the engine leads outside
 				settings.DriverOpts[netopt.Interface] = "eth"
 			}
 		}
@@ -126,7 +126,7 @@ func (p *Plan) network(t agent.Task) error {
 	p.expose(t.Endpoint)
 	p.expose(servedPorts(t.Service.Labels))
 	if !MeshBesideBridge(t) { // otherwise the engine would publish them on the bridge, which does not get the replies
-		p.Publish(protocol.HostPorts(t.Endpoint)) // without t.WayOut only for display, the data plane publishes the ports
+		p.Publish(protocol.HostPorts(t.Endpoint)) // without t.HasGateway only for display, the data plane publishes the ports
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func (p *Plan) setFirstNetwork(name string, settings *network.EndpointSettings) 
 // responses. A container with a default route on a network of the engine uses that one.
 func meshOptions(options map[string]string, t agent.Task, others []agent.Attachment) {
 	ordinary := slices.ContainsFunc(others, func(a agent.Attachment) bool { return !a.Network.Internal })
-	if t.WayOut || len(others) > 0 && !ordinary && (t.Endpoint == nil || len(t.Endpoint.Ports) == 0) {
+	if t.HasGateway || len(others) > 0 && !ordinary && (t.Endpoint == nil || len(t.Endpoint.Ports) == 0) {
 		options[netopt.NoGateway] = "true"
 	}
 	if protocol.UsesIngress(t.Endpoint) {
@@ -319,4 +319,6 @@ func (p *Plan) connect(name string, settings *network.EndpointSettings) {
 }
 
 // MeshBesideBridge reports whether a task on the default bridge needs its default route on the mesh network, for published ports.
-func MeshBesideBridge(t agent.Task) bool { return t.OnBridge() && !t.WayOut && len(t.Attachments) > 0 }
+func MeshBesideBridge(t agent.Task) bool {
+	return t.OnBridge() && !t.HasGateway && len(t.Attachments) > 0
+}

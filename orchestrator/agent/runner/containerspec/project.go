@@ -32,7 +32,7 @@ func (p *Plan) forProject(t agent.Task) {
 		}
 	}
 	p.expose(&exposed)
-	if t.WayOut {
+	if t.HasGateway {
 		for port, bindings := range p.Create.HostConfig.PortBindings {
 			p.Create.HostConfig.PortBindings[port] = withAddresses(bindings, t.Service.Labels)
 		}

@@ -256,7 +256,7 @@ func (p *Plan) forOneOff(taskLabels map[string]string) {
 // in every container and forwards queries to a resolver on the host's loopback interface from the
 // host, so that they would carry data out. If it forwards them to ours, they are refused.
 func onlyInternal(t agent.Task) bool {
-	return len(t.Attachments) > 1 && !t.WayOut && !t.OnBridge() &&
+	return len(t.Attachments) > 1 && !t.HasGateway && !t.OnBridge() &&
 		!slices.ContainsFunc(t.Attachments[1:], func(a agent.Attachment) bool { return !a.Network.Internal })
 }
 

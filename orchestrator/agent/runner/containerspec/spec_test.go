@@ -58,7 +58,7 @@ func TestNoForwardingFromInternalNetworks(t *testing.T) {
 		"also the engine's with a way out": {on: []string{"10.0.1.9/24"}, wayOut: true},
 	} {
 		task := runnertest.MeshTask("t", all, append([]string{"10.255.0.9/16"}, c.on...)...)
-		task.WayOut = c.wayOut
+		task.HasGateway = c.wayOut
 		p, err := For(task)
 		if err != nil || !slices.Equal(p.Create.HostConfig.DNS, c.want) {
 			t.Errorf("%s: DNS servers %v, want %v; %v", name, p.Create.HostConfig.DNS, c.want, err)
@@ -316,7 +316,7 @@ func TestPlanLocalNetworks(t *testing.T) {
 
 	ing, ov := runnertest.Network("i", "ingress", 4096, "10.255.0.0/16", true), runnertest.Network("o", "ov", 4097, "10.0.1.0/24", false)
 	both := runnertest.MeshTask("t", map[string]protocol.Network{"10.255.0.9/16": ing, "10.0.1.9/24": ov}, "10.255.0.9/16", "10.0.1.9/24")
-	both.Local, both.WayOut = []protocol.Network{lan}, true
+	both.Local, both.HasGateway = []protocol.Network{lan}, true
 	if p, err = For(both); err != nil {
 		t.Fatal(err)
 	}

@@ -1,5 +1,5 @@
-// Package engine is the connection to the Docker Engine that all parts of the runner share. It negotiates the API version, classifies
-// errors, and tells the containers of tasks from others.
+// Package engine provides the Docker Engine client that all parts of the runner share. It negotiates the API version,
+// classifies errors, runs commands in containers, and distinguishes task containers from other containers.
 package engine
 
 import (

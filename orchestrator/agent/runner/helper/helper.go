@@ -1,5 +1,7 @@
-// Package helper runs a program of the host in a container, for doctor, builds, moves of volumes and sleep. A helper is not a task.
-// Its addresses are requested as for a container that a user connects to a cluster network.
+// Package helper runs a program of the host in a helper container, which is not a task. The doctor command, builds and
+// volume moves use helpers. Helpers also protect the images and volumes of sleeping tasks from a prune ([Keeper]).
+//
+// A helper gets its addresses in the same way as a container that a user connects to a cluster network.
 package helper
 
 import (

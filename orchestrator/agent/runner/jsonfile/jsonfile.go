@@ -1,6 +1,6 @@
-// Package jsonfile reads a container's log from the files of Docker's json-file driver.
+// Package jsonfile reads a container's log from the files of Docker's json-file logging driver.
 //
-// The engine's API gives the same lines, but it sends each with a system call of its own, and takes five times the CPU time.
+// The engine's API returns the same lines, but it makes one system call per line and takes five times the CPU time.
 package jsonfile
 
 import (

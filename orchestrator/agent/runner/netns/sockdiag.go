@@ -1,4 +1,5 @@
-// Package netns looks into the network namespace of a container. It lists its sockets, waits for them, and connects to them.
+// Package netns inspects the network namespace of a container. It lists the container's sockets, waits until they
+// accept connections, and connects to them from inside the namespace.
 package netns
 
 import (

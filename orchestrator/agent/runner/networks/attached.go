@@ -130,7 +130,7 @@ func attachedContainer(c container.InspectResponse, networks map[string]string) 
 	out.Beside = onNamedNetwork(c, networks)
 	for name, e := range c.NetworkSettings.Networks {
 		id := networks[name]
-		out.WayOut = out.WayOut || id == "" && e != nil && (e.Gateway.IsValid() || e.IPv6Gateway.IsValid())
+		out.HasGateway = out.HasGateway || id == "" && e != nil && (e.Gateway.IsValid() || e.IPv6Gateway.IsValid())
 		if id == "" || e == nil || e.DriverOpts[netopt.Task] == "" {
 			continue
 		}
@@ -141,7 +141,7 @@ func attachedContainer(c container.InspectResponse, networks map[string]string) 
 		})
 	}
 	slices.SortFunc(out.Networks, func(a, b protocol.AttachedTo) int { return strings.Compare(a.ID, b.ID) })
-	if c.HostConfig != nil && !out.WayOut { // otherwise the engine publishes them
+	if c.HostConfig != nil && !out.HasGateway { // otherwise the engine publishes them
 		out.Ports = portsOf(c.HostConfig.PortBindings)
 	}
 	return out, out.TaskID != ""

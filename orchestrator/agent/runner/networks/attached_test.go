@@ -54,7 +54,7 @@ func TestAttachedContainer(t *testing.T) {
 	compare("on an internal bridge, too")
 	delete(c.NetworkSettings.Networks, "inner")
 	c.NetworkSettings.Networks["bridge"] = &network.EndpointSettings{Gateway: netip.MustParseAddr("172.17.0.1")}
-	want.Ports, want.Beside, want.WayOut = nil, false, true // the engine publishes them
+	want.Ports, want.Beside, want.HasGateway = nil, false, true // the engine publishes them
 	compare("on the default bridge, too")
 	c.NetworkSettings.Networks["app_default"] = &network.EndpointSettings{}
 	want.Beside = true

@@ -1,5 +1,8 @@
-// Package networks creates the engine's networks for those of the cluster on demand, prunes them, and lists the containers that users have
-// connected to them. The managers assign the addresses of overlay networks, so the engine's own IPAM only checks them.
+// Package networks manages the Docker Engine networks that represent cluster networks on a node. It creates them on
+// demand, prunes unused ones, and lists the containers that users have connected to them.
+//
+// The managers assign the addresses on overlay networks, so the engine's own address management (IPAM) only checks
+// them.
 package networks
 
 import (

@@ -1,5 +1,6 @@
-// Package nodeinfo describes a node to the managers: its resources, plugins and labels, and whether its disks are full. It also knows
-// where the engine keeps its data, and how it maps user IDs.
+// Package nodeinfo builds the description that a node sends to the managers. It contains the node's resources, plugins
+// and labels, and says whether its disks are full. The package also finds the engine's data directories and its user ID
+// mapping (userns-remap).
 package nodeinfo
 
 import (
@@ -22,7 +23,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/protocol/capability"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -100,16 +101,16 @@ func (n *Describer) Describe(ctx context.Context) (swarm.NodeDescription, error)
 		}
 	}
 	if n.cfg.CanHold {
-		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.EBPF))
+		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(capability.EBPF))
 	}
 	if n.cfg.CanEnforce != nil && n.cfg.CanEnforce() == nil {
-		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.NetworkPolicy))
+		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(capability.NetworkPolicy))
 	}
 	if _, err := os.Stat(filepath.Join(res.Info.DockerRootDir, "volumes")); err == nil { // meshd may run in a container without them
-		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.VolumeOps))
+		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(capability.VolumeOps))
 	}
 	if os.Getpid() != 1 { // no process outlives the first one of a container
-		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.Witness))
+		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(capability.Witness))
 	}
 	if len(n.cfg.HelpedRegistries) > 0 {
 		d.Engine.Labels[label.CredentialHelpers] = strings.Join(n.cfg.HelpedRegistries, ",")
@@ -180,8 +181,8 @@ func describe(i system.Info, plugins []swarm.PluginDescription) swarm.NodeDescri
 	// Overlay networks are provided by meshd, whatever plugins the engine has.
 	add("Network", append(slices.Clone(i.Plugins.Network), "overlay"))
 	add("Mesh", featuresFor07)
-	for lack, has := range map[feature.Feature]bool{
-		feature.NoMemoryLimit: i.MemoryLimit, feature.NoCPULimit: i.CPUCfsQuota, feature.NoProcessLimit: i.PidsLimit,
+	for lack, has := range map[capability.Capability]bool{
+		capability.NoMemoryLimit: i.MemoryLimit, capability.NoCPULimit: i.CPUCfsQuota, capability.NoProcessLimit: i.PidsLimit,
 	} {
 		if !has {
 			d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(lack))

@@ -1,5 +1,13 @@
-// Package pull gets the images of tasks, from registries or from other nodes. Tasks that need the same image share one pull. A pull
-// ends when it stalls, or when no task waits for it.
+// Package pull pulls the images of tasks from registries or from other nodes, and removes them when no service needs
+// them.
+//
+// [Puller.WithImage] makes an image available. Tasks that need the same image share one pull. A pull is canceled when
+// it stalls, or when no task waits for it.
+//
+// [Puller.CleanImages] removes only the image names that meshd has added, which are the aliases of package transfer and
+// the names that meshd has pulled. It never uses force. The engine deletes an image together with its last name, and
+// refuses to do so while a container uses the image. CleanImages also limits the build cache, unless the engine does
+// that itself.
 package pull
 
 import (
@@ -17,7 +25,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/agent/runner/nodeinfo"
 	"github.com/meshd/meshd/orchestrator/images"
-	"github.com/meshd/meshd/orchestrator/images/cleanup"
 	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/orchestrator/images/registries"
 	"github.com/meshd/meshd/orchestrator/images/sources"
@@ -36,7 +43,7 @@ type Puller struct {
 	// outages has the registries that tasks do not wait for.
 	outages outages
 	// cleaner is nil without a cluster, which alone knows what is needed.
-	cleaner *cleanup.Cleaner
+	cleaner *cleaner
 }
 
 // Config configures a Puller. runner.Config explains the fields.
@@ -52,8 +59,8 @@ func New(e *engine.Client, info *nodeinfo.Describer, cfg Config, log *slog.Logge
 	p := &Puller{cfg: cfg, engine: e, fetcher: &images.Fetcher{Store: store, Transport: cfg.Cluster, Logger: log}}
 	p.pulls.running = map[string]*sharedPull{}
 	if cfg.Cluster != nil {
-		p.cleaner = cleanup.New(cleanup.Config{
-			Engine: func() cleanup.Engine { return e.API() }, Needed: sources.Client{Call: cfg.Cluster.Call}.Needed,
+		p.cleaner = newCleaner(cleanerConfig{
+			Engine: func() cleanerEngine { return e.API() }, Needed: sources.Client{Call: cfg.Cluster.Call}.Needed,
 			TightDisk: info.TightDisk, EngineConfig: "/etc/docker/daemon.json", File: cfg.ImageDir + "-pulled", Log: log,
 		})
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/meshd/meshd/internal/tick"
 )
 
 // Each report of progress is written to the raft log. Quick pulls cause none, and the time between reports doubles up to a limit.
@@ -43,7 +45,8 @@ func (p *pulls) do(ctx context.Context, key string, report func(string), fn func
 	p.mu.Unlock()
 	defer p.leave(key, o)
 
-	for pause := firstReport; ; {
+	reports := tick.Backoff{Min: firstReport, Max: reportPeriod}
+	for pause := reports.Next(); ; {
 		select {
 		case <-o.done:
 			return o.err
@@ -53,7 +56,7 @@ func (p *pulls) do(ctx context.Context, key string, report func(string), fn func
 		}
 		report(o.progress.String())
 		p.mu.Lock()
-		pause = max(min(2*pause, reportPeriod), time.Duration(o.waiting)*time.Second) // many tasks together report once a second
+		pause = max(reports.Next(), time.Duration(o.waiting)*time.Second) // many tasks together report once a second
 		p.mu.Unlock()
 	}
 }

@@ -1,4 +1,4 @@
-// Package runnertest has tasks and a fake engine for the tests of the runner and its parts.
+// Package runnertest provides sample tasks and a fake engine for the tests of package runner and its subpackages.
 package runnertest
 
 import (
@@ -73,7 +73,7 @@ func LocalNetwork(name, configFrom string) protocol.Network {
 // LocalTask returns a task on node-local networks.
 func LocalTask(id string, networks ...protocol.Network) agent.Task {
 	task := Task(id, "serve")
-	task.Task.Spec.Networks, task.Local, task.WayOut = nil, networks, true
+	task.Task.Spec.Networks, task.Local, task.HasGateway = nil, networks, true
 	for _, n := range networks {
 		task.Task.Spec.Networks = append(task.Task.Spec.Networks, swarm.NetworkAttachmentConfig{Target: n.ID, Aliases: []string{"also"}})
 	}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/meshd/meshd/internal/durable"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 // adoption records that a kept volume has taken the directory of an anonymous one. The engine goes on listing the latter for the container.
@@ -65,7 +64,7 @@ func (st *Store) adopt(ctx context.Context, m container.MountPoint, name string,
 	v, err := st.InspectVolume(ctx, name)
 	switch {
 	case errdefs.IsNotFound(err):
-		err = st.CreateVolume(ctx, name, disk.Spec{Labels: labels})
+		err = st.CreateVolume(ctx, name, VolumeSpec{Labels: labels})
 		if err == nil {
 			v, err = st.InspectVolume(ctx, name)
 		}

@@ -10,9 +10,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 
-	"github.com/meshd/meshd/orchestrator/protocol/project"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
@@ -24,7 +22,7 @@ func (st *Store) DeclareDirectories(ctx context.Context, all []mount.Mount) erro
 	for _, m := range all {
 		_, err := st.InspectVolume(ctx, m.Source)
 		if errdefs.IsNotFound(err) {
-			err = st.CreateVolume(ctx, m.Source, disk.SpecOf(m))
+			err = st.CreateVolume(ctx, m.Source, SpecOf(m))
 		}
 		if err != nil {
 			return err
@@ -35,7 +33,7 @@ func (st *Store) DeclareDirectories(ctx context.Context, all []mount.Mount) erro
 
 // standsFor reports whether a volume with a directory stands for a bind mount of a container.
 func standsFor(name, dir string, c container.Summary, m container.MountPoint) bool {
-	if m.Type != mount.TypeBind || !m.RW || !project.IsDirectory(c.Labels[store.StackLabel], name) {
+	if m.Type != mount.TypeBind || !m.RW || !kept.IsDirectory(c.Labels[store.StackLabel], name) {
 		return false
 	}
 	resolved, _ := filepath.EvalSymlinks(m.Source) // a missing path may still be equal
@@ -46,11 +44,11 @@ func standsFor(name, dir string, c container.Summary, m container.MountPoint) bo
 // The engine cannot tell.
 func (st *Store) DirectoryUser(ctx context.Context, name string) string {
 	v, err := st.InspectVolume(ctx, name)
-	if _, adopts := kept.Parse(name); err != nil || !adopts && !project.IsDirectory(v.Labels[store.StackLabel], name) {
+	if _, adopts := kept.Parse(name); err != nil || !adopts && !kept.IsDirectory(v.Labels[store.StackLabel], name) {
 		return ""
 	}
 	users, _ := st.VolumeUsers(ctx, name, v.Options["device"]) // the engine's next error says more
-	if i := slices.IndexFunc(users, func(u disk.User) bool { return u.Running && !u.Bound }); i >= 0 {
+	if i := slices.IndexFunc(users, func(u VolumeUser) bool { return u.Running && !u.Bound }); i >= 0 {
 		return users[i].Name
 	}
 	return ""

@@ -24,7 +24,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
@@ -43,7 +42,7 @@ func trialOf(v volume.Volume) (created time.Time, image string, found bool) {
 // onTrial reports whether a volume has nothing but the files of an image.
 func onTrial(v volume.Volume) bool {
 	created, _, found := trialOf(v)
-	return found && !disk.HasMark(filepath.Dir(v.Mountpoint)) && !(search{modified: created}).finds(v.Mountpoint)
+	return found && !HasMark(filepath.Dir(v.Mountpoint)) && !(search{modified: created}).finds(v.Mountpoint)
 }
 
 // keptName returns the name of a task's kept volume for a path.

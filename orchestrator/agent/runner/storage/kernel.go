@@ -20,7 +20,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 	"github.com/meshd/meshd/orchestrator/volumes/database"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 // This file finds writers in /proc. A file there fails to be read when its process has ended, so errors mean that nothing was found.
@@ -94,7 +93,7 @@ func (st *Store) servers() (out []server) {
 		p := st.process(s.container)
 		dir, _ := os.Readlink(cwd)
 		s.Server = database.Server{Command: p.Command, Name: name, Dir: dir}
-		mounted := slices.ContainsFunc(p.Mounts, func(m container.MountPoint) bool { return m.RW && disk.Below(dir, m.Destination) })
+		mounted := slices.ContainsFunc(p.Mounts, func(m container.MountPoint) bool { return m.RW && Below(dir, m.Destination) })
 		listed := slices.ContainsFunc(out, func(o server) bool { return o.container == s.container && o.dir == s.dir })
 		if listed || s.dir == (fileID{}) || p.ID != "" && !mounted {
 			continue
@@ -165,9 +164,9 @@ func (st *Store) strangers(ctx context.Context, exclusive map[string]bool) map[s
 		}
 		for _, g := range all {
 			inside := func(m *mountinfo.Info) bool {
-				return m.Major == g.at.Major && m.Minor == g.at.Minor && disk.Below(m.Root, g.at.Root)
+				return m.Major == g.at.Major && m.Minor == g.at.Minor && Below(m.Root, g.at.Root)
 			}
-			if !slices.ContainsFunc(mounts, inside) && !slices.ContainsFunc(files, func(file string) bool { return disk.Below(file, g.Source) }) {
+			if !slices.ContainsFunc(mounts, inside) && !slices.ContainsFunc(files, func(file string) bool { return Below(file, g.Source) }) {
 				continue
 			}
 			if other := st.describe(ctx, pid); other.Name != "" {

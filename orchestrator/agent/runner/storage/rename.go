@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/internal/durable"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 // HasData reports whether a path is a file, or a directory with entries.
@@ -38,7 +37,8 @@ func (st *Store) Rename(ctx context.Context, from, to string, labels map[string]
 	}
 	target, err := st.InspectVolume(ctx, to)
 	if errdefs.IsNotFound(err) {
-		if err = st.CreateVolume(ctx, to, disk.Spec{Labels: labels}); err == nil {
+		err = st.CreateVolume(ctx, to, VolumeSpec{Labels: labels})
+		if err == nil {
 			target, err = st.InspectVolume(ctx, to)
 		}
 	} else if !HasData(source.Mountpoint) {

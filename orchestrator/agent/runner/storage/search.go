@@ -11,8 +11,6 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"golang.org/x/sys/unix"
-
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 // search looks for a file that was written after some time. Files that the engine has copied from an image keep their older times.
@@ -70,7 +68,7 @@ func (s search) hideMountPoints(outer container.MountPoint, all []container.Moun
 	}
 	for _, target := range targets {
 		below, inside := strings.CutPrefix(target, path.Clean(outer.Destination)+"/")
-		if !inside || disk.NetworkPath(outer.Source, false) != "" {
+		if !inside || NetworkPath(outer.Source, false) != "" {
 			continue
 		}
 		root, err := os.OpenRoot(outer.Source) // the task may have put symbolic links there

@@ -17,7 +17,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/database"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 func serverOf(c *container.Config) database.Server {
@@ -44,7 +43,7 @@ func (st *Store) Database(ctx context.Context, id string) (agent.Database, error
 		if err != nil {
 			return out, err
 		}
-		out.OwnDisk = out.OwnDisk || disk.Below(out.Dir, m.Destination) && st.onOwnDisk(ctx, m, c.State.Pid)
+		out.OwnDisk = out.OwnDisk || Below(out.Dir, m.Destination) && st.onOwnDisk(ctx, m, c.State.Pid)
 		target, below := path.Clean(m.Destination), ""
 		for _, asked := range c.HostConfig.Mounts {
 			if path.Clean(asked.Target) == target && asked.VolumeOptions != nil {
@@ -79,7 +78,7 @@ func (st *Store) observed(id string, s database.Server) database.Server {
 func (st *Store) sourcesOf(ctx context.Context, m container.MountPoint) (local, shared string, err error) {
 	switch {
 	case m.RW && m.Type == mount.TypeBind:
-		return m.Source, disk.NetworkPath(m.Source, true), nil // nothing keeps its task on one node
+		return m.Source, NetworkPath(m.Source, true), nil // nothing keeps its task on one node
 	case !m.RW || m.Type != mount.TypeVolume || volumes.Anonymous(m.Name):
 		return "", "", nil
 	}
@@ -90,10 +89,10 @@ func (st *Store) sourcesOf(ctx context.Context, m container.MountPoint) (local, 
 	switch plugin := m.Driver + ":" + m.Name; {
 	case m.Driver != "local":
 		return plugin, plugin, err
-	case disk.IsNetwork(v.Options):
+	case IsNetwork(v.Options):
 		return m.Source, addr + device, err
 	case strings.Contains(v.Options["o"], "bind"):
-		return device, disk.NetworkPath(device, disk.WasShare(path.Dir(v.Mountpoint))), err
+		return device, NetworkPath(device, WasShare(path.Dir(v.Mountpoint))), err
 	}
 	return m.Source, "", err
 }
@@ -105,7 +104,7 @@ func (st *Store) onOwnDisk(ctx context.Context, m container.MountPoint, pid int)
 	}
 	v, err := st.InspectVolume(ctx, m.Name)
 	return err == nil && v.Scope != "global" && slices.ContainsFunc(writableMounts(pid), func(at *mountinfo.Info) bool {
-		return at.Mountpoint == m.Destination && at.FSType != "fuse" && !disk.MayBeShare(at.FSType)
+		return at.Mountpoint == m.Destination && at.FSType != "fuse" && !MayBeShare(at.FSType)
 	})
 }
 

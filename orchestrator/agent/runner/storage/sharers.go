@@ -12,7 +12,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 // Sharers implements agent.Runner.
@@ -93,7 +92,7 @@ func sharedData(own, other []container.MountPoint) string {
 // within reports whether dir is the directory parent, or one below it. Single files and sockets do not count: they are configuration, or
 // made for several users.
 func within(dir, parent string) bool {
-	if !disk.Below(dir, parent) {
+	if !Below(dir, parent) {
 		return false
 	}
 	info, err := os.Stat(dir)

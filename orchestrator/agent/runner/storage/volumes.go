@@ -1,5 +1,6 @@
-// Package storage works with the engine's volumes. It lists, creates and removes them, finds the containers that use them, and keeps
-// the data for which a spec names no volume.
+// Package storage manages the volumes of a node's Docker Engine. It lists, creates, renames and removes them, and finds
+// the containers and processes that use them. It also preserves the data that a task writes to paths for which its spec
+// names no volume.
 package storage
 
 import (
@@ -23,7 +24,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 // Store is the engine's volumes. It implements disk.Engine.
@@ -79,11 +79,11 @@ func describeStorage(out *protocol.Volume, v volume.Volume) {
 	if out.Remote || !strings.Contains(v.Options["o"], "bind") {
 		return
 	}
-	fsType := disk.MountOf(v.Options["device"]).FSType
-	out.Share, out.MayBeShare = disk.IsShare(fsType), disk.MayBeShare(fsType)
+	fsType := MountOf(v.Options["device"]).FSType
+	out.Share, out.MayBeShare = IsShare(fsType), MayBeShare(fsType)
 	// A project has data in its own directories even if it is in memory, as below /tmp on Debian 13. A path such as /run/app has none.
 	written := v.Labels[label.Directory]
-	out.Remote = out.Share || disk.InMemory(fsType) && (written == "" || filepath.IsAbs(written))
+	out.Remote = out.Share || InMemory(fsType) && (written == "" || filepath.IsAbs(written))
 }
 
 // DataRoot implements disk.Engine.
@@ -108,7 +108,7 @@ func (st *Store) InspectVolume(ctx context.Context, name string) (volume.Volume,
 }
 
 // CreateVolume implements disk.Engine.
-func (st *Store) CreateVolume(ctx context.Context, name string, spec disk.Spec) error {
+func (st *Store) CreateVolume(ctx context.Context, name string, spec VolumeSpec) error {
 	ctx, cancel := context.WithTimeout(ctx, engine.Timeout)
 	defer cancel()
 	_, err := st.Engine.API().VolumeCreate(ctx, client.VolumeCreateOptions{Name: name, Driver: "local", DriverOpts: spec.Options, Labels: spec.Labels})
@@ -138,7 +138,7 @@ func (st *Store) RemoveVolume(ctx context.Context, name string) error {
 }
 
 // VolumeUsers implements disk.Engine. Containers that mount a parent of the directory do not count, since monitors mount the whole machine.
-func (st *Store) VolumeUsers(ctx context.Context, name, dir string) (out []disk.User, err error) {
+func (st *Store) VolumeUsers(ctx context.Context, name, dir string) (out []VolumeUser, err error) {
 	ctx, cancel := context.WithTimeout(ctx, engine.Timeout)
 	defer cancel()
 	list, err := st.Engine.Containers(ctx, nil)
@@ -164,14 +164,14 @@ func (st *Store) VolumeUsers(ctx context.Context, name, dir string) (out []disk.
 }
 
 // userOf describes how a container uses a volume or its directory.
-func userOf(c container.Summary, name, dir string) (u disk.User, uses bool) {
-	u = disk.User{ID: c.ID, Name: c.ID, Bound: true}
+func userOf(c container.Summary, name, dir string) (u VolumeUser, uses bool) {
+	u = VolumeUser{ID: c.ID, Name: c.ID, Bound: true}
 	if len(c.Names) > 0 {
 		u.Name = strings.TrimPrefix(c.Names[0], "/")
 	}
 	for _, m := range c.Mounts {
 		named := m.Type == mount.TypeVolume && m.Name == name || standsFor(name, dir, c, m)
-		if named || m.Type == mount.TypeBind && disk.Below(m.Source, dir) {
+		if named || m.Type == mount.TypeBind && Below(m.Source, dir) {
 			uses, u.Writes, u.Bound = true, u.Writes || m.RW, u.Bound && !named
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
@@ -48,7 +47,7 @@ func (st *Store) NewWatch(c container.InspectResponse) *Watch {
 		asked := slices.ContainsFunc(c.HostConfig.Mounts, func(o mount.Mount) bool {
 			return kept.MayBindData(o) && path.Clean(o.Target) == path.Clean(m.Destination)
 		})
-		if asked && !disk.Below(m.Source, st.MemoryDir) {
+		if asked && !Below(m.Source, st.MemoryDir) {
 			w.binds = append(w.binds, m)
 		}
 	}
@@ -79,7 +78,7 @@ func (w *Watch) Look(ctx context.Context, t protocol.Assignment) (agent.Findings
 	if unpinned && (assigned(anchor) || slices.ContainsFunc(w.binds, w.hasWritten)) {
 		_, err := w.store.InspectVolume(ctx, anchor)
 		if errdefs.IsNotFound(err) {
-			err = w.store.CreateVolume(ctx, anchor, disk.Spec{Labels: w.labels})
+			err = w.store.CreateVolume(ctx, anchor, VolumeSpec{Labels: w.labels})
 		}
 		if err != nil {
 			return w.found, err
@@ -125,7 +124,7 @@ func (w *Watch) hadData(ctx context.Context, name string, m container.MountPoint
 
 // hasWritten reports whether a bind mount has new data on this node's own disk.
 func (w *Watch) hasWritten(m container.MountPoint) bool {
-	if disk.NetworkPath(m.Source, false) != "" {
+	if NetworkPath(m.Source, false) != "" {
 		return false
 	}
 	s := w.writes

@@ -1,5 +1,8 @@
-// Package taskfiles keeps the files of tasks on their node: secrets, configs and the link to the hosts file. Secrets and configs are in
-// memory, each with its own mount, until the container stops. Their templates are expanded here, where the node and the slot are known.
+// Package taskfiles writes the files that a task needs on its node, which are its secrets, its configs and a link to
+// its hosts file.
+//
+// Each secret and config has its own mount, and stays in memory until the container stops. This package also expands
+// their templates, because the node and the slot are known here.
 package taskfiles
 
 import (

@@ -14,10 +14,11 @@ import (
 
 const (
 	commandsFile = "testdata/commands.go"
-	apiFolder    = "meshd/api"
 )
 
 var (
+	// apiFolder matches the packages with handlers and endpoints.
+	apiFolder  = regexp.MustCompile(`^meshd/(api(/.*)?|report|observe/usage|features/\w+(/\w+api)?)$`)
 	labelName  = regexp.MustCompile(`^mesh\.[a-z][\w.-]*$`)
 	draftRoute = regexp.MustCompile(`^POST /\w+$`)
 )
@@ -36,7 +37,7 @@ func extract(t *testing.T, dir string) facts {
 			if e, ok := n.(ast.Expr); ok && labelName.MatchString(s.text(e)) {
 				s.facts["label: "+s.text(e)] = ""
 			}
-			if strings.HasPrefix(folder, apiFolder) {
+			if apiFolder.MatchString(folder) {
 				s.api(n)
 			} else if strings.HasPrefix(folder, "cmd/") {
 				s.program(strings.Split(folder, "/")[1], n)
@@ -80,6 +81,10 @@ func (s *tree) api(n ast.Node) {
 		}
 	case *ast.CallExpr:
 		switch name := s.name(n.Fun); {
+		case strings.HasPrefix(name, "member.Handle"):
+			s.endpoint(n)
+		case name == "wire.NewRoute" && s.name(n.Args[0]) == "endpoint.Method":
+			s.forwarded(n)
 		case name == "wire.NewRoute" && !s.Types[n.Args[2]].IsNil():
 			s.route(n)
 		case strings.HasPrefix(name, "fault."):
@@ -144,7 +149,7 @@ func (s *tree) reach(code ...ast.Node) map[ast.Node]bool {
 			}
 			scope[n] = true
 			o := s.object(n)
-			if !within(o, apiFolder) {
+			if !within(o, "") || !apiFolder.MatchString(strings.TrimPrefix(o.Pkg().Path(), module)) {
 				return true
 			}
 			if body := s.bodies[o]; body != nil {

@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
-	"github.com/meshd/meshd/orchestrator/protocol/project"
+	"github.com/meshd/meshd/meshd/features/compose/composeapi"
 )
 
 type keys = map[string]any
@@ -59,12 +59,12 @@ func (m *manager) respond(path string, body keys) any {
 	case path == "mesh/projects/image":
 		return keys{"Ref": body["Ref"], "Volumes": map[bool][]string{true: {"/var/db"}}[strings.HasPrefix(body["Ref"].(string), "db")]}
 	case path == "mesh/projects/survey":
-		here := project.Survey{NodeID: "here", Machine: project.ThisMachine(), Inodes: map[string]uint64{}}
+		here := composeapi.Inventory{NodeID: "here", Machine: composeapi.ThisMachine(), Inodes: map[string]uint64{}}
 		paths, _ := body["Paths"].([]any)
 		for _, path := range paths {
 			here.Inodes[path.(string)] = translate.Inode(path.(string))
 		}
-		return []project.Survey{here, {NodeID: "there"}}
+		return []composeapi.Inventory{here, {NodeID: "there"}}
 	case kind == "distribution":
 		return keys{"Descriptor": keys{"digest": fmt.Sprintf("sha256:%064d", len(name))}, "Platforms": []keys{{"os": "linux"}}}
 	case name == "create", strings.HasSuffix(name, "/update"):

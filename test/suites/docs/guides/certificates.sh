@@ -25,7 +25,7 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=o
 follow your-own-certificate
 check "the certificate of the secret is served" within status_is 200 --cacert fullchain.pem https://shop.example.com
 
-# The lab has no DNS provider, and the cluster's own CA calls none. The tests of meshd/web/certificates cover DNS challenges.
+# The lab has no DNS provider, and the cluster's own CA calls none. The tests of meshd/features/web/certificates cover DNS challenges.
 meshctl swarm update --acme internal >/dev/null
 follow wildcard-certificates-dns-challenge
 check "the wildcard covers a host" within status_is 200 --cacert root.pem https://eu.shop.example.com

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154
 . "$repo/test/suites/docs/requests.sh"
 
-# test/suites/migration/traefik.sh runs the steps of the move, with a real Traefik.
+# test/suites/swarmimport/traefik.sh runs the steps of the move, with a real Traefik.
 follow translate-the-labels
 await translate-the-labels-2
 check "the shop is public" within status_is 200 https://shop.example.com

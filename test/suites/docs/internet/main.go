@@ -22,7 +22,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/meshd/meshd/meshd/access/sso/ssotest"
+	"github.com/meshd/meshd/meshd/features/access/sso/ssotest"
 )
 
 var issuers = []string{"login.example.com", "token.actions.githubusercontent.com", "gitlab.com"}
