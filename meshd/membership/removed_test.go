@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -28,7 +27,6 @@ import (
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
-	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
@@ -299,8 +297,14 @@ func testRecoveredManagerMakesNobodyEraseRaft(t *testing.T, count int) {
 }
 
 // A manager recovered with --force-new-cluster still lists nodes as workers if they were promoted while it was cut off.
-// They must keep their newer raft logs.
+// They must keep their newer raft logs, and must not bring them into the recovered cluster if they are promoted there.
 func TestRecoveredManagerDemotesNobody(t *testing.T) {
+	t.Parallel()
+	t.Run("worker", func(t *testing.T) { testRecoveredManagerDemotesNobody(t, demote) })
+	t.Run("promoted", func(t *testing.T) { testRecoveredManagerDemotesNobody(t, promote) })
+}
+
+func testRecoveredManagerDemotesNobody(t *testing.T, setRole func(*store.Tx, *store.Node)) {
 	t.Parallel()
 	all := newManagers(t, 3)
 	cutOff, other := all[0], all[1]
@@ -316,16 +320,8 @@ func TestRecoveredManagerDemotesNobody(t *testing.T) {
 		defer cancel()
 		return other.Node().Manager.Barrier(ctx) == nil
 	})
-	other.change(promoted, func(tx *store.Tx, n *store.Node) {
-		n.Spec.Role = swarm.NodeRoleManager
-		tx.Update(n)
-	})
-	eventually.True(t, "the worker is a manager with a vote", func() bool {
-		n := promoted.Node()
-		return n.Manager != nil && slices.ContainsFunc(n.Manager.Members(), func(m consensus.Member) bool {
-			return m.ID == n.Record().NodeID && m.Voter
-		})
-	})
+	other.change(promoted, promote)
+	other.awaitVote(promoted)
 	for _, m := range []*testMachine{other, all[2], promoted} {
 		m.stop()
 	}
@@ -333,11 +329,15 @@ func TestRecoveredManagerDemotesNobody(t *testing.T) {
 	if _, err := cutOff.Init(t.Context(), swarm.InitRequest{ForceNewCluster: true}); err != nil {
 		t.Fatal(err)
 	}
+	cutOff.change(promoted, setRole)
 	promoted.start()
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		if !promoted.keepsRaft() {
 			t.Fatal("a manager has erased a log that is newer than that of the recovered one")
 		}
+	}
+	if members := cutOff.Node().Manager.Members(); len(members) != 1 {
+		t.Errorf("the recovered cluster has the members %v", members)
 	}
 }
 

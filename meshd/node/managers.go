@@ -69,6 +69,7 @@ func (n *Node) Enter(ctx context.Context, managers []swarm.Peer) error {
 	if n.Manager == nil {
 		return nil
 	}
+	n.entering.Store(true)
 	rec := n.Record()
 	err := tryManagers(ctx, managers, func(addr string) error {
 		return admission.JoinRaft(ctx, n.Client, addr, rec.AdvertiseAddr.String())
@@ -76,8 +77,12 @@ func (n *Node) Enter(ctx context.Context, managers []swarm.Peer) error {
 	if err != nil {
 		return fmt.Errorf("join raft: %w", err)
 	}
+	n.entering.Store(false)
 	return n.Manager.Store().Await(ctx, func(v *store.View) bool { return v.Node(rec.NodeID) != nil })
 }
+
+// inRaft reports whether this node expects to be a member of raft.
+func (n *Node) inRaft() bool { return n.Manager != nil && !n.entering.Load() }
 
 // Withdraw removes an accepted node from the cluster again because it cannot start.
 func Withdraw(ctx context.Context, k *certs.Keeper, managers []swarm.Peer) error {

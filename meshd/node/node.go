@@ -138,7 +138,7 @@ type Config struct {
 //	reconnect  calls of managers               Stop
 //	search     the search for managers         Stop
 //	settle     the record's new address        done, or Stop
-//	demotion   detection of a restore          Stop
+//	demotion   detection of a lost vote        Stop
 //	watcher    err, done                       the others
 type Node struct {
 	// Manager is nil on workers.
@@ -166,6 +166,8 @@ type Node struct {
 	trust chan protocol.Trust
 	// admitted receives a value when a manager has sent a view.
 	admitted chan struct{}
+	// entering is set from the first call of Enter until one has succeeded.
+	entering atomic.Bool
 	// provisional is set while the certificate is one of Manager.RenewAlone.
 	provisional atomic.Bool
 	// confirmedFrom is the start of the last new certificate that was not valid yet by this node's clock. Only renew uses it.

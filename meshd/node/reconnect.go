@@ -27,7 +27,7 @@ const (
 	lostAfter = 4 * time.Second
 	// lostPoll is how often a node without a session with the managers checks whether it has one again.
 	lostPoll = time.Second
-	// demotedPoll is how often a manager without a leader asks whether the swarm was restored without it.
+	// demotedPoll is how often a manager without a leader asks whether it still is a member of raft.
 	demotedPoll = 3 * time.Second
 	// confirmedFor is how long the answer counts that this node still is a manager.
 	confirmedFor = time.Minute
@@ -62,8 +62,8 @@ func (n *Node) awaitManagersCall(ctx context.Context) error {
 	return nil
 }
 
-// awaitDemotion returns ErrRoleChanged if this manager has become a worker while it had no leader, because the swarm was restored from a
-// backup on another node. Only managers of the restored swarm can tell.
+// awaitDemotion returns ErrRoleChanged if this manager has no leader because it is no member of raft, for example after the swarm was
+// restored from a backup on another node. Only the other managers can tell.
 func (n *Node) awaitDemotion(ctx context.Context) error {
 	lost := time.Now()
 	for tick.Wait(ctx, demotedPoll) {
@@ -77,7 +77,7 @@ func (n *Node) awaitDemotion(ctx context.Context) error {
 			lost = time.Now().Add(confirmedFor)
 		}
 		if n.Keeper.Identity().Role == certs.RoleWorker {
-			return fmt.Errorf("%w: it is a worker in the restored swarm", ErrRoleChanged)
+			return fmt.Errorf("%w: it is no member of raft", ErrRoleChanged)
 		}
 	}
 	return nil
@@ -89,7 +89,7 @@ func (n *Node) renewAnywhere(ctx context.Context) bool {
 	defer client.Close()
 	for _, p := range n.others() {
 		once, cancel := context.WithTimeout(ctx, StartTimeout/4)
-		err := admission.RenewIf(once, client, p.Addr, n.Keeper, n.acceptRole(ctx))
+		err := admission.RenewIf(once, client, p.Addr, n.Keeper, n.inRaft(), n.acceptRole(ctx))
 		cancel()
 		if err == nil || errors.Is(err, errLogNeeded) {
 			return true

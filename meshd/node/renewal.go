@@ -100,7 +100,7 @@ func (n *Node) renewOnce(ctx context.Context) error {
 func (n *Node) askForRenewal(ctx context.Context) error {
 	var removed error
 	err := tryManagers(ctx, n.preferred(), func(addr string) error {
-		err := admission.RenewIf(ctx, n.Client, addr, n.Keeper, n.acceptRole(ctx))
+		err := admission.RenewIf(ctx, n.Client, addr, n.Keeper, n.inRaft(), n.acceptRole(ctx))
 		if errors.Is(err, certs.ErrBlocked) {
 			removed = err
 		}

@@ -89,7 +89,7 @@ func (n *Node) Recertify(ctx context.Context) error {
 	defer client.Close()
 	err := errors.New("no other manager known")
 	for _, p := range n.others() {
-		err = admission.RenewIf(ctx, client, p.Addr, n.Keeper, n.acceptRole(ctx))
+		err = admission.RenewIf(ctx, client, p.Addr, n.Keeper, n.inRaft(), n.acceptRole(ctx))
 		if err == nil || errors.Is(err, certs.ErrBlocked) || errors.Is(err, errLogNeeded) {
 			break
 		}

@@ -103,7 +103,13 @@ func (r raftJoinRequest) Validate() error { return validateAddr(r.Addr) }
 
 type leaveRequest struct{ Force bool }
 
-type renewRequest struct{ CSR []byte }
+type renewRequest struct {
+	CSR []byte
+	// InRaft says that the node runs as a manager and is not joining raft. If it is no member, it gets a worker's certificate whatever
+	// its role. It may have been promoted again before it learned of its demotion, or its daemon has restarted during a promotion. As a
+	// worker it erases its log, which may be from another history, and then the promotion starts over.
+	InRaft bool `json:",omitempty"`
+}
 
 type renewReply struct {
 	CertPEM, RootPEM []byte
@@ -154,19 +160,21 @@ func Leave(ctx context.Context, client *rpc.Client, addr string, force bool) err
 // Renew gets a new certificate for the node's current role from the manager at addr, and installs
 // it.
 func Renew(ctx context.Context, client *rpc.Client, addr string, k *certs.Keeper) error {
-	return RenewIf(ctx, client, addr, k, func(certs.Role, time.Time) error { return nil })
+	return RenewIf(ctx, client, addr, k, false, func(certs.Role, time.Time) error { return nil })
 }
 
 // RenewIf is like Renew, but installs the certificate only if accept returns nil for its role, and
 // for the time when the cluster was restored from a backup, if it was. Otherwise it returns the
-// error of accept.
-func RenewIf(ctx context.Context, client *rpc.Client, addr string, k *certs.Keeper, accept func(r certs.Role, restored time.Time) error) error {
+// error of accept. For inRaft, see renewRequest.
+func RenewIf(
+	ctx context.Context, client *rpc.Client, addr string, k *certs.Keeper, inRaft bool, accept func(r certs.Role, restored time.Time) error,
+) error {
 	key, csr, err := k.Request()
 	if err != nil {
 		return err
 	}
 	var r renewReply
-	if err := client.Call(ctx, addr, pathRenew, renewRequest{CSR: csr}, &r); err != nil {
+	if err := client.Call(ctx, addr, pathRenew, renewRequest{CSR: csr, InRaft: inRaft}, &r); err != nil {
 		return err
 	}
 	role, err := certs.RoleOf(r.CertPEM)
@@ -184,7 +192,7 @@ func RenewIf(ctx context.Context, client *rpc.Client, addr string, k *certs.Keep
 
 var errNotInstalled = errors.New("certificate not installed")
 
-// DismissedBy reports whether this node is no manager according to the manager at addr, which
+// DismissedBy reports whether this node has left raft according to the manager at addr, which
 // refuses it as removed from the cluster or offers it a worker's certificate. It returns that
 // manager's node ID.
 func DismissedBy(ctx context.Context, client *rpc.Client, addr string, k *certs.Keeper) (manager string, dismissed bool) {
@@ -193,7 +201,7 @@ func DismissedBy(ctx context.Context, client *rpc.Client, addr string, k *certs.
 		return "", false
 	}
 	var offered certs.Role
-	err = RenewIf(ctx, client, addr, k, func(r certs.Role, _ time.Time) error { // also works with an expired certificate
+	err = RenewIf(ctx, client, addr, k, true, func(r certs.Role, _ time.Time) error { // also works with an expired certificate
 		offered = r
 		return errNotInstalled
 	})

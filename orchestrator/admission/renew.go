@@ -26,10 +26,10 @@ func (s *Server) renew(ctx context.Context, in renewRequest) (any, error) {
 	if err := s.knownLimit.Wait(ctx, id.NodeID, 1); err != nil {
 		return nil, err
 	}
-	return s.renewFor(ctx, id, in.CSR)
+	return s.renewFor(ctx, id, in)
 }
 
-func (s *Server) renewFor(ctx context.Context, id certs.Identity, csr []byte) (out renewReply, err error) {
+func (s *Server) renewFor(ctx context.Context, id certs.Identity, in renewRequest) (out renewReply, err error) {
 	c, err := s.cluster(ctx)
 	if err != nil {
 		return out, err
@@ -39,10 +39,13 @@ func (s *Server) renewFor(ctx context.Context, id certs.Identity, csr []byte) (o
 		return out, rpc.Removed(id.NodeID)
 	}
 	role := CertRole(n.Spec.Role)
-	if role == certs.RoleWorker && id.Role != certs.RoleWorker && s.isMember(id.NodeID) {
+	switch member := s.isMember(id.NodeID); {
+	case member && role == certs.RoleWorker && id.Role != certs.RoleWorker:
 		return out, rpc.Errorf(errdefs.ErrUnavailable, "node %s is being demoted; try again", id.NodeID)
+	case !member && in.InRaft:
+		role = certs.RoleWorker
 	}
-	cert, err := s.signCert(ctx, c, csr, certs.Identity{NodeID: id.NodeID, ClusterID: c.ID, Role: role})
+	cert, err := s.signCert(ctx, c, in.CSR, certs.Identity{NodeID: id.NodeID, ClusterID: c.ID, Role: role})
 	return renewReply{CertPEM: cert, RootPEM: c.RootCert, Restored: c.Restored}, err
 }
 
@@ -53,7 +56,7 @@ func (s *Server) Renew(ctx context.Context, k *certs.Keeper) error {
 	if err != nil {
 		return err
 	}
-	r, err := s.renewFor(ctx, k.Identity(), csr)
+	r, err := s.renewFor(ctx, k.Identity(), renewRequest{CSR: csr})
 	if err != nil {
 		return err
 	}
