@@ -129,8 +129,8 @@ func (h *Handlers) nodeRemove(w http.ResponseWriter, r *http.Request, c member.C
 // demotionTimeout limits how long awaitDemotion waits.
 const demotionTimeout = 10 * time.Second
 
-// awaitDemotion waits until a manager that has just been demoted has left raft. After the timeout, nodeRemove
-// returns an error because the node is still a manager.
+// awaitDemotion waits until a manager that has just been demoted has left raft. After the timeout it is still a
+// manager, so a removal fails, and a promotion undoes the demotion.
 func awaitDemotion(ctx context.Context, st *store.Store, ref string) {
 	ctx, cancel := context.WithTimeout(ctx, demotionTimeout)
 	defer cancel()
@@ -154,6 +154,9 @@ func (h *Handlers) nodeUpdate(w http.ResponseWriter, r *http.Request, c member.C
 	}
 	if err := checkQuorumAfter(r.Context(), c, r.PathValue("id"), want); err != nil {
 		return err
+	}
+	if want.Role == swarm.NodeRoleManager { // a log that ends with this promotion would not tell the node that it has left raft
+		awaitDemotion(r.Context(), c.Store(), r.PathValue("id"))
 	}
 	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
 		n, err := lookup.Node(tx.View, r.PathValue("id"))

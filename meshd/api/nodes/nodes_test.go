@@ -46,24 +46,35 @@ func TestNodes(t *testing.T) {
 	r.Create(membertest.SwarmNode("x1", "twin", swarm.NodeRoleWorker, swarm.NodeStateDown), membertest.SwarmNode("x2", "twin", swarm.NodeRoleWorker, swarm.NodeStateDown))
 	r.Do("GET", "/nodes/twin", nil).Want(400, "node twin is ambiguous (2 matches found)")
 	r.Do("DELETE", "/nodes/x1", nil).Want(200, "")
+}
 
-	m := membertest.SwarmNode("m2", "second", swarm.NodeRoleWorker, swarm.NodeStateReady) // demoted, but still in raft
-	m.ManagerStatus = &swarm.ManagerStatus{Reachability: swarm.ReachabilityReachable}
-	r.Create(m)
-	removed := make(chan apitest.Response, 1)
-	go func() { removed <- r.Do("DELETE", "/nodes/second?force=1", nil) }()
-	select {
-	case a := <-removed:
-		t.Fatalf("got a response while the node is still in raft: %+v", a)
-	case <-time.After(100 * time.Millisecond):
+func TestChangesWaitForDemotion(t *testing.T) {
+	for _, c := range []struct{ method, path, body string }{
+		{"DELETE", "/nodes/second?force=1&", ""},
+		{"POST", "/nodes/second/update?", `{"Role":"manager","Availability":"active"}`},
+	} {
+		t.Run(c.method, func(t *testing.T) {
+			r := apitest.New(t)
+			m := membertest.SwarmNode("m2", "second", swarm.NodeRoleWorker, swarm.NodeStateReady) // demoted, but still in raft
+			m.ManagerStatus = &swarm.ManagerStatus{Reachability: swarm.ReachabilityReachable}
+			r.Create(m)
+			version := apitest.Decode[swarm.Node](r.Do("GET", "/nodes/second", nil)).Version.Index
+			done := make(chan apitest.Response, 1)
+			go func() { done <- r.Do(c.method, fmt.Sprint(c.path, "version=", version), c.body) }()
+			select {
+			case a := <-done:
+				t.Fatalf("got a response while the node is still in raft: %+v", a)
+			case <-time.After(100 * time.Millisecond):
+			}
+			r.Change(func(tx *store.Tx) error {
+				n := *tx.Node("m2")
+				n.ManagerStatus = nil
+				tx.Update(&n)
+				return nil
+			})
+			(<-done).Want(200, "")
+		})
 	}
-	r.Change(func(tx *store.Tx) error {
-		n := *tx.Node("m2")
-		n.ManagerStatus = nil
-		tx.Update(&n)
-		return nil
-	})
-	(<-removed).Want(200, "")
 }
 
 func TestDemotionKeepsQuorum(t *testing.T) {
