@@ -60,7 +60,9 @@ func (s *shop) installInPlace() []string {
 	s.do("network create --driver overlay shop")
 	for _, service := range []string{
 		"db --mount src=db,dst=/data --constraint node.hostname==node3 -p 8101:8080",
-		"main --mode global --constraint node.hostname!=node1 -p 8102:8080 -l mesh.primary=http://:8080/healthz",
+		// The replica fails the check. Otherwise it would take over if its node returns first, which resets the connections to the primary.
+		"main --mode global --constraint node.hostname!=node1 -p 8102:8080 -l mesh.primary=http://:8080/healthz" +
+			` -e SAMPLE_WARMUP={{if~eq~.Node.Hostname~"node2"}}24h{{end}}`,
 		"api --mode global --constraint node.hostname!=node1 -l mesh.protocol=8080/http -e SAMPLE_NEEDS=http://db:8080/",
 		"web --constraint node.hostname==node2 -l mesh.http.port=8080 -l mesh.http.tls=off -l mesh.http.host=" + entry +
 			" -e SAMPLE_NEEDS=http://api:8080/~http://pay.test/ --dns " + s.outside,
@@ -74,8 +76,9 @@ func (s *shop) installInPlace() []string {
 			clients[url+" from "+c.node.Name] = []string{"docker", "--host", "unix://" + c.node.Engine, "exec", "-i", c.id, "sample", url}
 		}
 	}
-	for _, port := range []string{entry, s.nodes["node2"].Address + ":8101", s.nodes["node3"].Address + ":8102", entry + ":8102"} {
-		clients[port] = []string{root + "/bin/sample", "http://" + port + "/"}
+	node2, node3 := s.nodes["node2"].Address, s.nodes["node3"].Address
+	for _, url := range []string{entry + "/", node2 + ":8101/", node2 + ":8102/", node3 + ":8102/drip", entry + ":8102/drip"} {
+		clients[url] = []string{root + "/bin/sample", "http://" + url}
 	}
 	for name, words := range clients {
 		run, last := (*exec.Cmd).Run, len(words)-1
