@@ -67,7 +67,8 @@ type request struct {
 }
 
 // forward answers a packet from upstreams and returns the answer in wire form, of at most size
-// bytes. size is tcpSize for a client that uses TCP. It returns nil if the packet is invalid.
+// bytes. size is tcpSize for a client that uses TCP. It returns nil if the packet is invalid,
+// or if the server is stopping. The client then repeats its query, which a successor may answer.
 func (f *forwarder) forward(ctx context.Context, packet []byte, clientIP netip.Addr, c *client, size int) []byte {
 	asked, err := unpackQuery(packet)
 	if err != nil {
@@ -78,6 +79,9 @@ func (f *forwarder) forward(ctx context.Context, packet []byte, clientIP netip.A
 	answer, stale, err := f.askThroughGate(ctx, r, c)
 	if v, ok := errors.AsType[*verbatim](err); ok {
 		return v.replyTo(packet, size)
+	}
+	if errors.Is(err, context.Canceled) {
+		return nil
 	}
 	if err != nil {
 		f.log.Debug("cannot resolve", "name", asked.Question[0].Name, "error", err)
@@ -211,9 +215,12 @@ func keyOf(r request) cacheKey {
 func (f *forwarder) fetch(ctx context.Context, k cacheKey, r request) (*mdns.Msg, error) {
 	v, err, _ := f.flight.Do(fmt.Sprint(k, r.tcp, offeredSize(r.msg)), func() (any, error) {
 		answer, err := f.exchange(ctx, upstreamQuery(r.msg), r)
-		if err == nil {
+		switch {
+		case err == nil:
 			f.cache.put(k, answer, r.client, f.now())
-		} else if !hasVerbatim(err) {
+		case ctx.Err() != nil: // that says nothing about the upstreams
+			err = ctx.Err()
+		case !hasVerbatim(err):
 			f.cache.putFailure(k, r.client, f.now())
 		}
 		return answer, err

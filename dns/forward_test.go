@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
@@ -251,5 +252,27 @@ func TestSlowUpstreamIsNotOverruled(t *testing.T) {
 	_, addr := run(t, Config{}, s)
 	if got := describe(exchange(t, "udp", addr, "inside.test.", mdns.TypeA)); got != "NOERROR [192.0.2.1]" {
 		t.Errorf("got %s, want the address", got)
+	}
+}
+
+// A daemon that ends first stops serving the sockets that it shares with its successor, and then its own.
+func TestInterruptedQueryIsNoFailure(t *testing.T) {
+	for _, decline := range []bool{false, true} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		up := upstream(t, func(w mdns.ResponseWriter, r *mdns.Msg) {
+			if ctx.Err() != nil {
+				address(w, r, "192.0.2.1")
+			}
+			interrupt()
+		})
+		s, addr := run(t, Config{Clock: newClock().Now}, sample(up))
+		s.SetNext(dialTo(up))
+		own := netip.MustParseAddr("127.0.0.1")
+		packet, _ := new(mdns.Msg).SetQuestion("example.org.", mdns.TypeA).Pack()
+		if reply := s.fwd.forward(ctx, packet, own, &client{upstreams: []netip.AddrPort{up}, decline: decline}, ednsSize); reply != nil {
+			t.Errorf("with a next resolver: %t: the client gets the reply %x, and may not ask again", decline, reply)
+		}
+		wantAnswer(t, addr, "example.org.", "NOERROR [192.0.2.1]")
 	}
 }

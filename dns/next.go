@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -48,9 +49,12 @@ func (f *forwarder) askNext(ctx context.Context, asked *mdns.Msg, client netip.A
 	}
 	answer, err := ask("udp")
 	if err == nil && answer.Truncated {
-		return ask("tcp")
+		answer, err = ask("tcp")
 	}
-	return answer, err
+	if err != nil {
+		return nil, cmp.Or(ctx.Err(), err)
+	}
+	return answer, nil
 }
 
 // returned reports whether a query comes back from the client's next resolver, which has this one as its upstream.
