@@ -57,6 +57,7 @@ func OpenResolver(cfg standby.Config) (*Resolver, error) {
 	if !complete || json.Unmarshal(data, &saved) != nil { // without their rules, the clients could resolve every name
 		saved = dns.State{}
 	}
+	standby.ConnectToContainers(r.Server, cfg.DriverDir) // until Attach
 	r.Server.Set(saved)
 	cfg.Server = r.Server
 	r.keeper = standby.New(cfg, r.names(saved))

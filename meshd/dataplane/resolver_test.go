@@ -110,3 +110,24 @@ func TestNamesResolveBetweenDaemons(t *testing.T) {
 	second.Close()
 	want("for a client with a policy", "10.0.1.3", "SERVFAIL")
 }
+
+// A task may reach its name server through a VPN, which a query from the node would bypass.
+func TestNewDaemonAsksOnlyFromContainers(t *testing.T) {
+	upstream, dir := serveUpstream(t), t.TempDir()
+	r, err := OpenResolver(standby.Config{Path: filepath.Join(dir, "names.json"), DriverDir: dir, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	at, own := netip.AddrPortFrom(netip.MustParseAddr("127.0.53.2"), upstream.Port()), []netip.AddrPort{upstream}
+	clients := map[netip.Addr]dns.Client{netip.MustParseAddr("127.0.0.1"): {Upstreams: own, Inside: own}}
+	r.Server.Set(dns.State{Listen: []netip.AddrPort{at}, Clients: clients})
+	var reply *mdns.Msg
+	eventually.Within(time.Minute).NoError(t, "the resolver answers", func() error {
+		reply, err = mdns.Exchange(new(mdns.Msg).SetQuestion("pay.test.", mdns.TypeA), at.String())
+		return err
+	})
+	if reply.Rcode != mdns.RcodeServerFailure {
+		t.Errorf("a task without a container gets:\n%v", reply)
+	}
+}

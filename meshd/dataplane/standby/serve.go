@@ -86,14 +86,20 @@ func newServer(saved file) *dns.Server {
 		}
 	}
 	server := dns.New(dns.Config{})
-	if dialer, err := attach.OpenDialer(saved.DriverDir); err == nil {
+	ConnectToContainers(server, saved.DriverDir)
+	server.Set(saved.State)
+	return server
+}
+
+// ConnectToContainers lets a server send queries from the containers that the last network driver has saved in driverDir.
+func ConnectToContainers(server *dns.Server, driverDir string) {
+	dialer, err := attach.OpenDialer(driverDir)
+	if err == nil {
 		server.SetNext(dialer.DialEngineResolver)
 		server.SetInside(dialer.DialFrom)
 	} else { // the node must not ask the servers that a task reaches through its VPN
 		server.SetInside(func(context.Context, netip.Addr, string, netip.AddrPort) (net.Conn, error) { return nil, err })
 	}
-	server.Set(saved.State)
-	return server
 }
 
 func inherit(fd int) (*net.UDPConn, net.Listener, error) {
