@@ -255,7 +255,7 @@ func TestSlowUpstreamIsNotOverruled(t *testing.T) {
 	}
 }
 
-// A daemon that ends first stops serving the sockets that it shares with its successor, and then its own.
+// During a shutdown, the sockets that are shared with the standby close before the others, which use the same cache.
 func TestInterruptedQueryIsNoFailure(t *testing.T) {
 	for _, decline := range []bool{false, true} {
 		ctx, interrupt := context.WithCancel(t.Context())

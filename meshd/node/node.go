@@ -138,7 +138,7 @@ type Config struct {
 //	reconnect  calls of managers               Stop
 //	search     the search for managers         Stop
 //	settle     the record's new address        done, or Stop
-//	demotion   detection of a lost vote        Stop
+//	demotion   detection of removal from raft  Stop
 //	watcher    err, done                       the others
 type Node struct {
 	// Manager is nil on workers.

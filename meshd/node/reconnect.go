@@ -62,8 +62,8 @@ func (n *Node) awaitManagersCall(ctx context.Context) error {
 	return nil
 }
 
-// awaitDemotion returns ErrRoleChanged if this manager has no leader because it is no member of raft, for example after the swarm was
-// restored from a backup on another node. Only the other managers can tell.
+// awaitDemotion returns ErrRoleChanged if this manager has no leader because it is not a member of raft, for example after the swarm
+// was restored from a backup on another node. Only the other managers can tell.
 func (n *Node) awaitDemotion(ctx context.Context) error {
 	lost := time.Now()
 	for tick.Wait(ctx, demotedPoll) {
@@ -77,7 +77,7 @@ func (n *Node) awaitDemotion(ctx context.Context) error {
 			lost = time.Now().Add(confirmedFor)
 		}
 		if n.Keeper.Identity().Role == certs.RoleWorker {
-			return fmt.Errorf("%w: it is no member of raft", ErrRoleChanged)
+			return fmt.Errorf("%w: it is not a member of raft", ErrRoleChanged)
 		}
 	}
 	return nil

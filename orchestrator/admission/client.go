@@ -105,9 +105,9 @@ type leaveRequest struct{ Force bool }
 
 type renewRequest struct {
 	CSR []byte
-	// InRaft says that the node runs as a manager and is not joining raft. If it is no member, it gets a worker's certificate whatever
-	// its role. It may have been promoted again before it learned of its demotion, or its daemon has restarted during a promotion. As a
-	// worker it erases its log, which may be from another history, and then the promotion starts over.
+	// InRaft says that the node runs as a manager and is not joining raft. If it is not a member, it gets a worker's certificate
+	// whatever its role. It may have been promoted again before it learned of its demotion, or restarted during a promotion. As a worker
+	// it erases its log, which may have diverged from that of a recovered or restored cluster. The promotion then starts over.
 	InRaft bool `json:",omitempty"`
 }
 

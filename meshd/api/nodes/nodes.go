@@ -155,7 +155,8 @@ func (h *Handlers) nodeUpdate(w http.ResponseWriter, r *http.Request, c member.C
 	if err := checkQuorumAfter(r.Context(), c, r.PathValue("id"), want); err != nil {
 		return err
 	}
-	if want.Role == swarm.NodeRoleManager { // a log that ends with this promotion would not tell the node that it has left raft
+	// A node erases its raft log only after it has seen its demotion or its removal there. An early promotion could hide both.
+	if want.Role == swarm.NodeRoleManager {
 		awaitDemotion(r.Context(), c.Store(), r.PathValue("id"))
 	}
 	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {

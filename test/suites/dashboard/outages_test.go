@@ -148,7 +148,7 @@ func testRestartOfServingNode(s *scene, p *page) {
 func testPowerCut(s *scene, p *page) {
 	if s.node("node3").ManagerStatus.Leader {
 		s.meshctl("node", "demote", "node3")
-		s.meshctl("node", "promote", "node3") // returns when node3 has left raft
+		s.meshctl("node", "promote", "node3") // first waits until node3 has left raft
 	}
 	waitFor(p.t, "each node has its agent", func() bool { return len(s.running("service", "ops_agent")) == 3 })
 	p.open("")
