@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
-	"golang.org/x/net/http2"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/internal/h2"
 )
 
 const (
@@ -39,7 +39,7 @@ type Client struct {
 	network    Network
 
 	mu           sync.Mutex // protects the fields below
-	transport    *http2.Transport
+	transport    *h2.Transport
 	transportGen uint64 // certificate generation of transport's connections
 }
 
@@ -253,7 +253,7 @@ func (c *Client) connError(ctx context.Context, addr string, err error) error {
 }
 
 // current returns a transport whose connections use the newest certificate.
-func (c *Client) current() *http2.Transport {
+func (c *Client) current() *h2.Transport {
 	gen := c.generation()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -265,17 +265,14 @@ func (c *Client) current() *http2.Transport {
 	}
 	c.transportGen = gen
 	ping := pingsFor(c.role())
-	c.transport = &http2.Transport{
-		DialTLSContext: func(ctx context.Context, _, addr string, _ *tls.Config) (net.Conn, error) {
-			return c.dial(ctx, addr, c.tls(protoRPC))
+	c.transport = h2.NewTransport(&http.Transport{
+		DisableCompression:     true,
+		MaxResponseHeaderBytes: 16 << 10,
+		IdleConnTimeout:        5 * time.Minute, // also closes connections with older certificates
+		HTTP2: &http.HTTP2Config{
+			SendPingTimeout: ping.after, PingTimeout: ping.timeout, WriteByteTimeout: ping.after + ping.timeout,
 		},
-		DisableCompression: true,
-		MaxHeaderListSize:  16 << 10,
-		ReadIdleTimeout:    ping.after,
-		PingTimeout:        ping.timeout,
-		WriteByteTimeout:   ping.after + ping.timeout,
-		IdleConnTimeout:    5 * time.Minute, // also closes connections with older certificates
-	}
+	}, func(ctx context.Context, addr string) (net.Conn, error) { return c.dial(ctx, addr, c.tls(protoRPC)) })
 	return c.transport
 }
 

@@ -178,7 +178,7 @@ func certIdentity(c *tls.Conn) certs.Identity {
 
 type connKey struct{}
 
-// withConn is the ConnContext of the http.Server.
+// withConn returns the base context for the requests on a connection.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	tc, ok := c.(*tls.Conn)
 	if !ok {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"runtime"
 	"slices"
@@ -84,11 +85,13 @@ func (c *cluster) dial(from string, protos ...string) (*tls.Conn, error) {
 }
 
 // anonymous opens a connection for requests without a certificate.
-func (c *cluster) anonymous(from string) *http2.ClientConn {
+func (c *cluster) anonymous(from string) *http.ClientConn {
 	c.Helper()
-	conn, err := c.dial(from, "h2")
-	noError(c.T, err)
-	cc, err := (&http2.Transport{StrictMaxConcurrentStreams: true}).NewClientConn(conn)
+	transport := &http.Transport{
+		ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{StrictMaxConcurrentRequests: true},
+		DialTLSContext: func(context.Context, string, string) (net.Conn, error) { return c.dial(from, "h2") },
+	}
+	cc, err := transport.NewClientConn(c.Context(), "https", port)
 	noError(c.T, err)
 	return cc
 }
@@ -98,7 +101,7 @@ func (c *cluster) worker(name string) *rpc.Client {
 	return rpc.NewClient(k).Over(c.network.Host(name))
 }
 
-func post(ctx context.Context, cc *http2.ClientConn, path string, body io.Reader) (status int, err error) {
+func post(ctx context.Context, cc *http.ClientConn, path string, body io.Reader) (status int, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+port+path, body)
 	if err != nil {
 		return 0, err
@@ -293,7 +296,7 @@ func TestAnonymousConnections(t *testing.T) {
 		const tries = limit + 5
 		open := func() (n int) {
 			for range tries {
-				if cc, err := new(http2.Transport).NewClientConn(mustDial(c, "crowd")); err == nil && ping(c, cc) == nil {
+				if ping(mustDial(c, "crowd")) == nil {
 					n++
 				}
 			}
@@ -323,10 +326,27 @@ func mustDial(c *cluster, from string) *tls.Conn {
 	return conn
 }
 
-func ping(c *cluster, cc *http2.ClientConn) error {
-	ctx, cancel := context.WithTimeout(c.Context(), time.Second)
-	defer cancel()
-	return cc.Ping(ctx)
+// ping begins HTTP/2 on a connection, and waits for the answer to a PING frame. The connection stays open until the server closes it.
+func ping(conn net.Conn) error {
+	conn.SetDeadline(time.Now().Add(time.Second))
+	defer func() {
+		conn.SetDeadline(time.Time{})
+		go func() {
+			_, _ = io.Copy(io.Discard, conn)
+			conn.Close()
+		}()
+	}()
+	f := http2.NewFramer(conn, conn)
+	_, err := io.WriteString(conn, http2.ClientPreface)
+	err = errors.Join(err, f.WriteSettings(), f.WritePing(false, [8]byte{}))
+	for err == nil {
+		var frame http2.Frame
+		frame, err = f.ReadFrame()
+		if p, ok := frame.(*http2.PingFrame); ok && p.IsAck() {
+			return nil
+		}
+	}
+	return err
 }
 
 // Stalled handshakes are closed in favor of new ones.

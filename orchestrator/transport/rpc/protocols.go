@@ -4,15 +4,14 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
-	"golang.org/x/net/http2"
-
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/internal/h2"
 )
 
 // anonymous is the role of callers without a certificate.
@@ -45,7 +44,7 @@ func (s *Server) tls() *tls.Config {
 
 // httpServer returns a server that handles the TLS handshakes. It passes each connection to the
 // handler of its protocol, with the limits of its caller.
-func (s *Server) httpServer(ctx context.Context) (*http.Server, error) {
+func (s *Server) httpServer(ctx context.Context) *http.Server {
 	srv := &http.Server{
 		Handler:           s,
 		BaseContext:       func(net.Listener) context.Context { return ctx },
@@ -53,27 +52,10 @@ func (s *Server) httpServer(ctx context.Context) (*http.Server, error) {
 		MaxHeaderBytes:    16 << 10,
 		ErrorLog:          slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 	}
-	calls := map[certs.Role]*http2.Server{}
-	for role := range s.callers {
-		l := limitsFor(role)
-		limited := &http.Server{
-			MaxHeaderBytes: srv.MaxHeaderBytes, ErrorLog: srv.ErrorLog, IdleTimeout: 5 * time.Minute,
-			HTTP2: &http.HTTP2Config{
-				MaxConcurrentStreams: l.streams, MaxReceiveBufferPerConnection: l.window, MaxReceiveBufferPerStream: l.window,
-				MaxReadFrameSize: l.frame, SendPingTimeout: pingsFor(role).after, PingTimeout: pingsFor(role).timeout,
-			},
-		}
-		if role == anonymous {
-			limited.IdleTimeout = anonymousIdle
-		}
-		calls[role] = &http2.Server{}
-		if err := http2.ConfigureServer(limited, calls[role]); err != nil {
-			return nil, fmt.Errorf("rpc: configure HTTP/2: %w", err)
-		}
-		srv.RegisterOnShutdown(func() { _ = limited.Shutdown(ctx) }) // it only tells the clients, and srv waits for them
-	}
+	stopping := make(chan struct{})
+	srv.RegisterOnShutdown(sync.OnceFunc(func() { close(stopping) }))
 	srv.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){}
-	srv.TLSNextProto[protoRPC] = func(_ *http.Server, c *tls.Conn, h http.Handler) {
+	srv.TLSNextProto[protoRPC] = func(_ *http.Server, c *tls.Conn, _ http.Handler) {
 		connOf(c).handshake.end()
 		id := certIdentity(c)
 		if err := s.countConn(c, id, s.callers[id.Role]); err != nil {
@@ -84,12 +66,35 @@ func (s *Server) httpServer(ctx context.Context) (*http.Server, error) {
 			connOf(c).limiter = s.workerBytes.of(id.NodeID)
 		}
 		defer s.trackConn(c)()
-		calls[id.Role].ServeConn(c, &http2.ServeConnOpts{Context: withConn(ctx, c), Handler: h})
+		calls := callServer(srv, id.Role)
+		ended := h2.Serve(withConn(ctx, c), calls, c)
+		select {
+		case <-ended:
+		case <-stopping:
+			_ = calls.Shutdown(ctx) // ctx has ended, so it only tells the client, and srv waits for the connection
+			<-ended
+		}
 	}
 	for proto, l := range s.listeners() {
 		srv.TLSNextProto[proto] = func(_ *http.Server, c *tls.Conn, _ http.Handler) { s.handOver(ctx, c, l) }
 	}
-	return srv, nil
+	return srv
+}
+
+// callServer returns the server for one connection of port, with the limits of the caller's role.
+func callServer(port *http.Server, role certs.Role) *http.Server {
+	l, ping := limitsFor(role), pingsFor(role)
+	srv := &http.Server{
+		Handler: port.Handler, MaxHeaderBytes: port.MaxHeaderBytes, ErrorLog: port.ErrorLog, IdleTimeout: 5 * time.Minute,
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: l.streams, MaxReceiveBufferPerConnection: l.window, MaxReceiveBufferPerStream: l.window,
+			MaxReadFrameSize: l.frame, SendPingTimeout: ping.after, PingTimeout: ping.timeout,
+		},
+	}
+	if role == anonymous {
+		srv.IdleTimeout = anonymousIdle
+	}
+	return srv
 }
 
 // countConn counts a connection towards its caller's limit. The handshake has finished.

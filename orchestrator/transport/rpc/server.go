@@ -172,13 +172,11 @@ func (s *Server) Serve(ctx context.Context) error {
 	if closed {
 		return nil
 	}
-	srv, err := s.httpServer(ctx)
-	if err != nil {
-		return err
-	}
+	srv := s.httpServer(ctx)
 	s.calls.Go(func() { s.recheck(ctx) })
 	failed := make(chan error, 1)
 	go func() { failed <- srv.Serve(tls.NewListener(newListener(l, s.cfg.Logger), s.tls())) }()
+	var err error
 	select {
 	case err = <-failed:
 		failed <- nil
