@@ -37,7 +37,7 @@ func Run(ctx context.Context, api meshapi.Dialer, args []string, out, problems i
 		}
 	}
 	f := &forwarder{session: newSession(api), problems: log.New(problems, "", log.Ltime)}
-	defer f.session.CloseIdleConnections() //nolint:staticcheck // see session
+	defer f.session.CloseIdleConnections()
 	defer f.running.Wait()
 	listeners := make([][]*net.TCPListener, len(ports))
 	for i, p := range ports {

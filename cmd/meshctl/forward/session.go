@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -13,10 +12,10 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
-	"golang.org/x/net/http2"
 
 	"github.com/meshd/meshd/cmd/meshctl/connect"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/internal/h2"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/features/forward/forwardapi"
 )
@@ -28,15 +27,12 @@ const (
 	loginTimeout = time.Minute
 )
 
-// session sends requests on one connection to a manager, which it replaces when needed. This transport is deprecated, but that of
-// net/http would dial, and so log in, once for each waiting request.
-type session struct{ *http2.Transport }
+// session sends requests on one connection to a manager, which it replaces when needed. All requests that wait for it share one login.
+type session struct{ *h2.Transport }
 
 func newSession(api meshapi.Dialer) session {
-	return session{&http2.Transport{
-		AllowHTTP: true, DisableCompression: true, ReadIdleTimeout: pingAfter, PingTimeout: pingTimeout,
-		DialTLSContext: func(ctx context.Context, _, _ string, _ *tls.Config) (net.Conn, error) { return dial(ctx, api) },
-	}}
+	base := &http.Transport{DisableCompression: true, HTTP2: &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout}}
+	return session{h2.NewTransport(base, func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, api) })}
 }
 
 // dial returns a connection that is ready for HTTP/2.
@@ -79,7 +75,7 @@ func (s session) request(ctx context.Context, method string, to forwardapi.Targe
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.RoundTrip(req) //nolint:staticcheck // see session
+	resp, err := s.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/moby/moby/api/types/swarm"
-	"golang.org/x/net/http2"
 
+	"github.com/meshd/meshd/internal/h2"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
@@ -114,10 +114,9 @@ func TestEachStreamOfForwardIsChecked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ci.Client.Transport, err = new(http2.Transport).NewClientConn(forwardapi.Upgraded{Conn: conn, Reader: res.Body})
-	if err != nil {
-		t.Fatal(err)
-	}
+	ci.Client.Transport = h2.NewTransport(&http.Transport{}, func(context.Context, string) (net.Conn, error) {
+		return forwardapi.Upgraded{Conn: conn, Reader: res.Body}, nil
+	})
 	ci.Do("GET", forwardapi.Path+"/shop_web:80", nil).Want(200, "")
 	ci.Do("POST", forwardapi.Path+"/blog_web:80", nil).Want(404, "not found")
 	ci.Do("POST", forwardapi.Path+"/192.0.2.1:80", nil).Want(404, "not found")

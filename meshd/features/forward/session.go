@@ -11,8 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/net/http2"
-
+	"github.com/meshd/meshd/internal/h2"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -54,14 +53,16 @@ func (h *sessions) serve(w http.ResponseWriter, r *http.Request, _ member.Contro
 	if err != nil {
 		return err
 	}
-	server := http2.Server{
-		// One more stream gets the error for the limit. A stalled connection must not use up the window of the session.
-		MaxConcurrentStreams: maxConnections + 1, MaxUploadBufferPerStream: window, MaxUploadBufferPerConnection: (maxConnections + 1) * window,
-		ReadIdleTimeout: pingTime, PingTimeout: pingTime,
+	server := &http.Server{
+		Handler: s, DisableGeneralOptionsHandler: true, ErrorLog: slog.NewLogLogger(h.Log.Handler(), slog.LevelDebug),
+		HTTP2: &http.HTTP2Config{
+			// One more stream gets the error for the limit. A stalled connection must not use up the window of the session.
+			MaxConcurrentStreams:      maxConnections + 1,
+			MaxReceiveBufferPerStream: window, MaxReceiveBufferPerConnection: (maxConnections + 1) * window,
+			SendPingTimeout: pingTime, PingTimeout: pingTime,
+		},
 	}
-	server.ServeConn(struct{ net.Conn }{conn}, &http2.ServeConnOpts{ // the wrapper hides TLS, which has not negotiated HTTP/2
-		Context: r.Context(), Handler: s, BaseConfig: &http.Server{ErrorLog: slog.NewLogLogger(h.Log.Handler(), slog.LevelDebug)},
-	})
+	<-h2.Serve(r.Context(), server, struct{ net.Conn }{conn}) // the wrapper hides TLS, which has not negotiated HTTP/2
 	return nil
 }
 
