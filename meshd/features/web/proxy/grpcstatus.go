@@ -30,7 +30,7 @@ func grpcUnanswered(message string, expired bool) grpcStatus {
 // grpcStatusOfBreak returns the status of a stream that has broken. A reset must not become UNAVAILABLE, since clients repeat such calls,
 // and this one may have run. The codes are those of gRPC's PROTOCOL-HTTP2.md.
 func grpcStatusOfBreak(err error, expired bool) grpcStatus {
-	var reset http2.StreamError
+	var reset http2.StreamError // net/http exports no such type, but its resets convert to this one
 	if !errors.As(err, &reset) || expired {
 		return grpcUnanswered("The connection to the task broke.", expired)
 	}

@@ -11,8 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/net/http2"
-
+	"github.com/meshd/meshd/internal/h2"
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/meshd/features/web/proxy/coalesce"
 	"github.com/meshd/meshd/meshd/features/web/proxy/pulse"
@@ -49,7 +48,7 @@ type backend struct {
 	cookie  string           // its sticky cookie value
 	shared  *backend         // the one in the view; it differs if this one only has the connections of a caller
 	client  *upstream.Client // for HTTP/1.1, which alone has upgrades
-	streams *http2.Transport // nil if the protocol rules out HTTP/2
+	streams *h2.Transport    // nil if the protocol rules out HTTP/2
 	connect func(context.Context, net.Dialer) (net.Conn, error)
 
 	// A request increments awaitingHeader before it checks closed, so every request admitted before closed was set is counted.
@@ -91,24 +90,34 @@ func newBackend(d backendKey, name string) *backend {
 	return b
 }
 
-// newTransport returns a client for HTTP/2. Unlike http.Transport, it takes a TLS connection that is wrapped for package pulse.
-func (b *backend) newTransport(dial coalesce.Dialer) *http2.Transport {
-	t, _ := http2.ConfigureTransports(&http.Transport{ // it fails only if it is called twice
+// newTransport returns a client for HTTP/2 whose connections package pulse watches.
+func (b *backend) newTransport(dial coalesce.Dialer) *h2.Transport {
+	return h2.NewTransport(&http.Transport{
 		IdleConnTimeout:        upstream.ReuseTime,
 		DisableCompression:     true, // pass on the client's Accept-Encoding unchanged
 		MaxResponseHeaderBytes: upstream.MaxResponseHeader,
 		ResponseHeaderTimeout:  b.timeout,
-	})
-	t.ConnPool, t.AllowHTTP = nil, true
-	t.DialTLSContext = func(ctx context.Context, _, _ string, _ *tls.Config) (net.Conn, error) {
+	}, func(ctx context.Context, _ string) (net.Conn, error) {
 		conn, err := dial(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return pulse.Watch(conn, &b.grpc, b.shared.noteSilence), nil
-	}
-	return t
+		watched := pulse.Watch(conn, &b.grpc, b.shared.noteSilence)
+		if secure, ok := conn.(*tls.Conn); ok {
+			return wrappedTLS{watched, secure}, nil
+		}
+		return watched, nil
+	})
 }
+
+// wrappedTLS is a wrapper around a TLS connection that still shows net/http the negotiated protocol.
+type wrappedTLS struct {
+	net.Conn
+	secure *tls.Conn
+}
+
+// ConnectionState returns the state of the TLS connection.
+func (c wrappedTLS) ConnectionState() tls.ConnectionState { return c.secure.ConnectionState() }
 
 // triesHTTP2 reports whether requests go to streams first.
 func (b *backend) triesHTTP2() bool { return b.streams != nil && !b.onlyHTTP1.Load() }

@@ -2,7 +2,6 @@ package pulse
 
 import (
 	"context"
-	"crypto/tls"
 	"io"
 	"net"
 	"net/http"
@@ -13,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"golang.org/x/net/http2"
+	"github.com/meshd/meshd/internal/h2"
 )
 
 // freezer is the server's end of a connection. While it is frozen, the server gets nothing.
@@ -41,7 +40,7 @@ func TestSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		server := &freezer{Conn: far}
-		go new(http2.Server).ServeConn(server, &http2.ServeConnOpts{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h2.Serve(t.Context(), &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			for buffer := make([]byte, 1); ; {
 				w.(http.Flusher).Flush()
 				if _, err := io.ReadFull(r.Body, buffer); err != nil {
@@ -49,11 +48,11 @@ func TestSilence(t *testing.T) {
 				}
 				w.Write(buffer)
 			}
-		})})
+		})}, server)
 		var wanted, silent atomic.Bool
-		client := &http2.Transport{AllowHTTP: true, DialTLSContext: func(context.Context, string, string, *tls.Config) (net.Conn, error) {
+		client := h2.NewTransport(&http.Transport{}, func(context.Context, string) (net.Conn, error) {
 			return Watch(near, &wanted, silent.Store), nil
-		}}
+		})
 		body, say := io.Pipe()
 		defer say.Close()
 		req, _ := http.NewRequest(http.MethodPost, "http://task/", body)
