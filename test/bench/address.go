@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/table"
 	"github.com/meshd/meshd/test/support/probe"
 )
 
@@ -26,14 +27,11 @@ type addressBench struct {
 	addrs map[string]string // by who moves it
 }
 
-func newAddressBench(ctx context.Context, l *lab.Lab, o netOptions) *addressBench {
-	b := &addressBench{}
-	if b.netBench, b.err = newNetBench(ctx, l, o, nil); b.err != nil {
-		return b
-	}
+func newAddressBench(ctx context.Context, n *netBench) *addressBench {
+	b := &addressBench{script: script{netBench: n}}
 	free := netip.MustParseAddr(b.address["node3"]).Next()
 	b.addrs = map[string]string{ourName: free.String(), keepalived: free.Next().String()}
-	b.step(func() error { return l.Load(ctx, "build/bench/keepalived.tar") })
+	b.step(func() error { return n.lab.Load(ctx, "build/bench/keepalived.tar") })
 	for node, priority := range map[string]string{"node1": "150", "node2": "100", "node3": "50"} { // equal ones would take over at the same time
 		b.on(ctx, node, "docker", "run", "--detach", "--restart=always", "--network=host", "--cap-add=NET_ADMIN",
 			"--env=ADDRESS="+b.addrs[keepalived], "--env=PRIORITY="+priority, "bench/keepalived")
@@ -81,9 +79,9 @@ func (b *addressBench) during(target string, every time.Duration, event func()) 
 }
 
 // benchAddress cuts the power of a node that has both addresses.
-func benchAddress(ctx context.Context, l *lab.Lab, o netOptions) error {
-	b, t := newAddressBench(ctx, l, o), newTable(keepalived, ourName)
-	for range o.rounds {
+func benchAddress(ctx context.Context, n *netBench) error {
+	b, t := newAddressBench(ctx, n), table.New(keepalived, ourName)
+	for range n.rounds {
 		node := b.holder(ctx, keepalived)
 		if b.holder(ctx, ourName) != node {
 			b.meshctl(ctx, "address", "move", b.addrs[ourName], "--to", node)
@@ -92,10 +90,10 @@ func benchAddress(ctx context.Context, l *lab.Lab, o netOptions) error {
 		probes := b.during("http://%s:8080/", 10*time.Millisecond, func() {
 			time.Sleep(settle + rand.N(time.Second)) // at any phase of the timers
 			cut = time.Now()
-			b.err = l.Kill(ctx, node)
+			b.err = n.lab.Kill(ctx, node)
 			time.Sleep(2 * settle)
 		})
-		b.step(func() error { return l.Start(ctx, node) })
+		b.step(func() error { return n.lab.Start(ctx, node) })
 		if b.err != nil {
 			return b.err
 		}
@@ -104,23 +102,23 @@ func benchAddress(ctx context.Context, l *lab.Lab, o netOptions) error {
 			if pause == 0 || pause > 2*settle-time.Second {
 				return fmt.Errorf("the address of %s has not moved from %s: calls failed for %v", mover, node, pause)
 			}
-			t.add(addressPause, mover, pause.Seconds())
+			t.Add(addressPause, mover, pause.Seconds())
 		}
 		time.Sleep(2 * settle) // keepalived takes its address back
 	}
-	t.print(os.Stdout)
+	t.Print(os.Stdout, goalOf)
 	return nil
 }
 
 // benchSteady keeps all processors busy for a minute in each round, and counts how often other nodes respond to ARP for an address.
-func benchSteady(ctx context.Context, l *lab.Lab, o netOptions) error {
-	b := newAddressBench(ctx, l, o)
+func benchSteady(ctx context.Context, n *netBench) error {
+	b := newAddressBench(ctx, n)
 	b.holder(ctx, keepalived)
-	probes := b.during("arp://%s", time.Second/5, func() { spin(ctx, time.Duration(o.rounds)*time.Minute) })
+	probes := b.during("arp://%s", time.Second/5, func() { spin(ctx, time.Duration(n.rounds)*time.Minute) })
 	if b.err != nil {
 		return b.err
 	}
-	fmt.Println("| | ARP requests | with a response | moves |\n|---|---|---|---|")
+	table.Head(os.Stdout, "", "ARP requests", "with a response", "moves")
 	for _, mover := range []string{keepalived, ourName} {
 		var responders []string
 		all := probes[mover].Between(time.Time{}, time.Now())
@@ -130,7 +128,7 @@ func benchSteady(ctx context.Context, l *lab.Lab, o netOptions) error {
 			}
 		}
 		moves := len(slices.Compact(slices.Clone(responders))) - 1
-		fmt.Printf("| %s | %d | %d | %d |\n", mover, len(all), len(responders), moves)
+		table.Row(os.Stdout, mover, fmt.Sprint(len(all)), fmt.Sprint(len(responders)), fmt.Sprint(moves))
 		if mover == ourName && moves != 0 {
 			return fmt.Errorf("the address has not stayed on one node: %v", slices.Compact(responders))
 		}

@@ -1,16 +1,15 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 const (
@@ -26,25 +25,16 @@ const (
 // connectionBench compares a published port on taskNode to DNAT on dnatNode. Both lead to a container on the same node.
 type connectionBench struct{ sleepBench }
 
-// benchConnections prints the figures, which are separated by commas.
-func benchConnections(ctx context.Context, l *lab.Lab, o netOptions, figures string) error {
-	n, err := newNetBench(ctx, l, o, nil)
-	if err != nil {
-		return err
-	}
-	b := &connectionBench{sleepBench{script{netBench: n}, newTable(byDNAT, ourName)}}
-	defer b.table.print(os.Stdout)
+// benchConnections prints the chosen figures.
+func benchConnections(ctx context.Context, n *netBench) error {
+	b := &connectionBench{sleepBench{script{netBench: n}, table.New(byDNAT, ourName)}}
+	defer b.table.Print(os.Stdout, goalOf)
 	b.note("idle worker: eBPF maps, MiB", ourName, b.memoryOn(dnatNode, func(u use) float64 { return u.maps }))
 	b.note("idle worker: meshd's anonymous memory and maps, MiB", ourName, b.memoryOn(dnatNode, func(u use) float64 { return u.anonymous }))
 	b.forwardByDNAT(ctx)
-	for name := range strings.SplitSeq(cmp.Or(figures, "tasks,rate,million"), ",") {
-		measure := map[string]func(context.Context){"tasks": b.idleTasks, "rate": b.smallTable, "million": b.million}[name]
-		if measure == nil {
-			return fmt.Errorf("unknown figures %q: use tasks, rate or million", name)
-		}
-		measure(ctx)
-	}
-	return b.err
+	return b.measureFigures(ctx, "tasks,rate,million", map[string]func(context.Context){
+		"tasks": b.idleTasks, "rate": b.smallTable, "million": b.million,
+	})
 }
 
 func (b *connectionBench) meshdOn(node string) (use, error) {
@@ -95,21 +85,17 @@ func (b *connectionBench) smallTable(ctx context.Context) {
 
 // againstBase measures the published ports of both builds in turn, and fails if this one takes fewer new connections.
 func (b *connectionBench) againstBase(ctx context.Context) error {
-	n, err := newNetBench(ctx, b.base, b.netOptions, nil)
-	if err != nil {
-		return err
-	}
-	base := &connectionBench{sleepBench{script: script{netBench: n}}}
+	base := &connectionBench{sleepBench{script: script{netBench: b.base}}}
 	base.publishServer(ctx)
 	if base.err != nil {
 		return base.err
 	}
-	t := newTable(baseName, ourName)
-	err = b.takeTurns(t, "%d at a time, "+rateRow, base.portOn(taskNode))
+	t := table.New(baseName, ourName)
+	err := b.takeTurns(t, "%d at a time, "+rateRow, base.portOn(taskNode))
 	if err != nil {
 		return err
 	}
-	return t.compareBuilds(os.Stdout)
+	return t.CompareBuilds(os.Stdout)
 }
 
 // portOn returns the way from the lab's client to the published port of a node.
@@ -128,8 +114,8 @@ func (b *connectionBench) rates(suffix string) {
 
 // takeTurns measures new connections on another way, for the table's first column, and at meshd's published port. row is a format for
 // the number of clients.
-func (b *connectionBench) takeTurns(t *table, row string, other way) error {
-	columns, ways := []string{t.columns[0], ourName}, map[string]way{t.columns[0]: other, ourName: b.portOn(taskNode)}
+func (b *connectionBench) takeTurns(t *table.Table, row string, other way) error {
+	columns, ways := []string{t.Columns[0], ourName}, map[string]way{t.Columns[0]: other, ourName: b.portOn(taskNode)}
 	b.duration = netTime / 4 // the speed of a machine changes from second to second
 	for range b.rounds {
 		for _, clients := range []int{1, 8} {
@@ -138,7 +124,7 @@ func (b *connectionBench) takeTurns(t *table, row string, other way) error {
 				if err != nil {
 					return err
 				}
-				t.add(fmt.Sprintf(row, clients), column, rate)
+				t.Add(fmt.Sprintf(row, clients), column, rate)
 			}
 		}
 		slices.Reverse(columns)
@@ -168,7 +154,7 @@ func (b *connectionBench) idleCPU() float64 {
 // idleTasks compares meshd with one task of each of 11 services to meshd with ten of each. One service has volumes.
 func (b *connectionBench) idleTasks(ctx context.Context) {
 	const services, idleRow, startRow = 11, "idle meshd, % of a core", "meshd's CPU time for the start of one more task, ms"
-	t := newTable("11 tasks", "110 tasks")
+	t := table.New("11 tasks", "110 tasks")
 	b.meshctl(ctx, "network", "create", "--driver=overlay", "tasks")
 	names, flags := []string{}, "--network=tasks --mount=source=data{{.Task.Slot}},target=/data"
 	for i := range services {
@@ -180,16 +166,16 @@ func (b *connectionBench) idleTasks(ctx context.Context) {
 		for _, name := range names {
 			b.meshctl(ctx, "service", "scale", fmt.Sprint(name, "=", replicas))
 		}
-		t.add(idleRow, t.columns[i], b.idleCPU())
+		t.Add(idleRow, t.Columns[i], b.idleCPU())
 		for more := range 5 {
 			start := func() { b.meshctl(ctx, "service", "scale", fmt.Sprint(names[1], "=", replicas+more+1)) }
-			t.add(startRow, t.columns[i], 1000*b.cpuDuring(start))
+			t.Add(startRow, t.Columns[i], 1000*b.cpuDuring(start))
 		}
 	}
 	b.meshctl(ctx, append([]string{"service", "rm"}, names...)...)
 	b.await(ctx, func() { b.on(ctx, taskNode, "sh", "-c", `test -z "$(docker ps --quiet)"`) })
 	if b.err == nil {
-		t.print(os.Stdout)
+		t.Print(os.Stdout, goalOf)
 		fmt.Println()
 	}
 }

@@ -50,14 +50,14 @@ func (b *connectionBench) million(ctx context.Context) {
 		rate, b.err = b.connect(b.portOn(taskNode), 8)
 		short += rate * b.duration.Seconds()
 	}
-	b.table.add("idle meshd with the quiet connections, % of a core", ourName, b.idleCPU())
+	b.table.Add("idle meshd with the quiet connections, % of a core", ourName, b.idleCPU())
 	kept := ours()
 	for _, count := range sockets {
 		n, err := count()
 		kept, b.err = kept+n, errors.Join(b.err, err)
 	}
-	b.table.add(fmt.Sprintf("quiet connections that work, of %d", quietByDNAT), byDNAT, float64(theirs()))
-	b.table.add(fmt.Sprintf("quiet connections that work, of %d, after %d short ones", quietTotal, shortTotal), ourName, float64(kept))
+	b.table.Add(fmt.Sprintf("quiet connections that work, of %d", quietByDNAT), byDNAT, float64(theirs()))
+	b.table.Add(fmt.Sprintf("quiet connections that work, of %d, after %d short ones", quietTotal, shortTotal), ourName, float64(kept))
 	if b.err == nil && kept != quietTotal {
 		b.err = fmt.Errorf("%d quiet connections were lost", quietTotal-kept)
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,20 +14,10 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
-const (
-	benchImage = "meshd/sample:latest"
-	// poll is the interval at which the API is asked whether all tasks run. It limits the precision.
-	poll = 5 * time.Millisecond
-	// precise is the interval for comparisons with Docker Swarm that take about a second or less.
-	precise = 10 * time.Millisecond
-	// relaxed is the interval where the requests themselves would distort the result, or where nothing is measured.
-	relaxed = 40 * time.Millisecond
-	// limit is the time limit of one measurement.
-	limit = 5 * time.Minute
-)
+const benchImage = "meshd/sample:latest"
 
 // creator starts and removes containers, through meshd or through the engines.
 type creator struct {
@@ -37,18 +26,17 @@ type creator struct {
 	engines []*client.Client
 }
 
-// benchCreate prints a table for each of the figures, which are separated by commas.
-func benchCreate(ctx context.Context, l *lab.Lab, o netOptions, figures string) (err error) {
-	for name := range strings.SplitSeq(cmp.Or(figures, "volume,replicas"), ",") { // the builds are compared while both clusters are new
+// benchCreate prints a table for each of the chosen figures.
+func benchCreate(ctx context.Context, b *netBench) (err error) {
+	for name := range strings.SplitSeq(cmp.Or(b.figures, "volume,replicas"), ",") { // the builds are compared while both clusters are new
 		switch name {
 		case "replicas":
-			err = errors.Join(err, benchReplicas(ctx, l, o.rounds))
+			err = errors.Join(err, benchReplicas(ctx, b.lab, b.rounds))
 		case "volume":
-			err = errors.Join(err, benchVolumeStart(ctx, l, o))
+			err = errors.Join(err, benchVolumeStart(ctx, b))
 		default:
 			return fmt.Errorf("unknown figures %q: use replicas or volume", name)
 		}
-		fmt.Println()
 	}
 	return err
 }
@@ -60,8 +48,8 @@ func benchReplicas(ctx context.Context, l *lab.Lab, rounds int) error {
 	if err != nil {
 		return err
 	}
-	fmt.Println("| replicas | service create to all running, s | engines' API, s | ratio (median of pairs) | processor time for each, ms | engines' API, ms | ratio |")
-	fmt.Println("|---|---|---|---|---|---|---|")
+	table.Head(os.Stdout, "replicas", "service create to all running, s", "engines' API, s", "ratio (median of pairs)",
+		"processor time for each, ms", "engines' API, ms", "ratio")
 	for _, n := range []int{1, 10, 30} {
 		var ours, engines, oursSpent, enginesSpent []float64
 		for round := range rounds + 1 {
@@ -80,8 +68,8 @@ func benchReplicas(ctx context.Context, l *lab.Lab, rounds int) error {
 			ours, engines = append(ours, a.took), append(engines, b.took)
 			oursSpent, enginesSpent = append(oursSpent, a.spent), append(enginesSpent, b.spent)
 		}
-		fmt.Printf("| %d | %s | %s | %s | %s | %s | %s |\n", n, cell(ours), cell(engines), ratioOf(ours, engines),
-			cell(oursSpent), cell(enginesSpent), ratioOf(oursSpent, enginesSpent))
+		table.Row(os.Stdout, fmt.Sprint(n), table.Spread(ours), table.Spread(engines), table.Ratio(ours, engines),
+			table.Spread(oursSpent), table.Spread(enginesSpent), table.Ratio(oursSpent, enginesSpent))
 	}
 	return nil
 }
@@ -178,31 +166,4 @@ func (c *creator) raw(ctx context.Context, n int, networks ...string) (effort, e
 		return effort{}, err
 	}
 	return all, s.remove(ctx)
-}
-
-func until(ctx context.Context, done func() (bool, error)) error { return untilEvery(ctx, poll, done) }
-
-// untilEvery calls done at the given interval until it returns true or an error.
-func untilEvery(ctx context.Context, beat time.Duration, done func() (bool, error)) error {
-	tick := time.NewTicker(slowness.Stretch(beat))
-	defer tick.Stop()
-	for {
-		ok, err := done()
-		if ok || err != nil {
-			return err
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-func median(v []float64) float64 {
-	v = slices.Sorted(slices.Values(v))
-	if len(v)%2 == 1 {
-		return v[len(v)/2]
-	}
-	return (v[len(v)/2-1] + v[len(v)/2]) / 2
 }

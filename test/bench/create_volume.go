@@ -12,33 +12,35 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/stats"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 // startsPerRound is the number of starts whose median is the value of a round, since a single one is short and noisy.
 const startsPerRound = 5
 
 // benchVolumeStart prints how long a task with a volume takes to start. With a base, the builds take turns, and it fails if this one is slower.
-func benchVolumeStart(ctx context.Context, l *lab.Lab, o netOptions) error {
-	labs, builds := map[string]*lab.Lab{ourName: l, baseName: o.base}, []string{ourName}
-	if o.base != nil {
+func benchVolumeStart(ctx context.Context, b *netBench) error {
+	clusters, builds := map[string]*netBench{ourName: b, baseName: b.base}, []string{ourName}
+	if b.base != nil {
 		builds = append(builds, baseName)
 	}
-	t := newTable(baseName, ourName)
-	for round := range o.rounds + 1 {
+	t := table.New(baseName, ourName)
+	for round := range b.rounds + 1 {
 		for _, build := range builds {
-			first, restart, err := volumeStarts(ctx, labs[build], round)
+			first, restart, err := volumeStarts(ctx, clusters[build].lab, round)
 			if err != nil {
 				return fmt.Errorf("%s, task with a volume: %w", build, err)
 			}
 			if round > 0 { // the first round fills the caches
-				t.add("first start with a new volume, s", build, median(first))
-				t.add("restart on that volume, s", build, median(restart))
+				t.Add("first start with a new volume, s", build, stats.Median(first))
+				t.Add("restart on that volume, s", build, stats.Median(restart))
 			}
 		}
 		slices.Reverse(builds)
 	}
-	t.print(os.Stdout)
-	return t.compareBuilds(os.Stdout)
+	t.Print(os.Stdout, goalOf)
+	return t.CompareBuilds(os.Stdout)
 }
 
 // volumeStarts returns the seconds that the starts of one round take.

@@ -13,7 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/table"
 	"github.com/meshd/meshd/test/support/probe"
 )
 
@@ -66,17 +66,16 @@ type deployer struct {
 }
 
 // benchDeploy measures the time from a finished build until all nodes serve it. Docker Swarm gets the image through a registry. It is an error if meshd loses a call.
-func benchDeploy(ctx context.Context, l *lab.Lab, o netOptions, registry string) (err error) {
+func benchDeploy(ctx context.Context, ours *netBench) error {
 	// By default, the Docker swarm of a lab pulls no images.
 	if err := os.Setenv("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "0"); err != nil {
 		return err
 	}
-	ours, theirs, end, err := bothSwarms(ctx, l, o)
-	defer func() { err = errors.Join(err, end()) }()
+	theirs, err := ours.swarmLab(ctx, len(ours.address))
 	if err != nil {
 		return err
 	}
-	addr, stop, err := startRegistry(ctx, theirs.lab, registry)
+	addr, stop, err := startRegistry(ctx, theirs.lab, ours.registry)
 	if err != nil {
 		return err
 	}
@@ -90,8 +89,8 @@ func benchDeploy(ctx context.Context, l *lab.Lab, o netOptions, registry string)
 			return fmt.Errorf("%s: %w", d.name, err)
 		}
 	}
-	t := newTable(dockerSwarm, ourName)
-	for round := range o.rounds {
+	t := table.New(dockerSwarm, ourName)
+	for round := range ours.rounds {
 		for _, how := range rollouts() {
 			for _, d := range deployers {
 				if err := d.measure(ctx, t, how); err != nil {
@@ -101,7 +100,7 @@ func benchDeploy(ctx context.Context, l *lab.Lab, o netOptions, registry string)
 		}
 		slices.Reverse(deployers) // the first measurement may affect the second
 	}
-	t.print(os.Stdout)
+	t.Print(os.Stdout, goalOf)
 	printEnginesAlone(os.Stdout, t)
 	return nil
 }
@@ -149,7 +148,7 @@ func (d *deployer) docker(ctx context.Context, input string, args ...string) err
 }
 
 // measure builds and deploys the next version while a client calls the service by its name.
-func (d *deployer) measure(ctx context.Context, t *table, how rollout) error {
+func (d *deployer) measure(ctx context.Context, t *table.Table, how rollout) error {
 	if err := d.build(ctx, baseImage, d.tag, changeSize); err != nil {
 		return err
 	}
@@ -181,7 +180,7 @@ func (d *deployer) measure(ctx context.Context, t *table, how rollout) error {
 		return err
 	}
 	add := func(what, unit string, value float64) {
-		t.add(how.row(what, unit), d.name, value)
+		t.Add(how.row(what, unit), d.name, value)
 	}
 	add(deployed, "s", served[len(served)-1].Sub(begun).Seconds())
 	add("until the commands return", "s", submitted.Seconds())

@@ -3,13 +3,14 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"sync"
 	"time"
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 // enginesAlone is the column of measureEngines.
@@ -17,7 +18,7 @@ const enginesAlone = "engines alone"
 
 // measureEngines does the least work of a deploy through the engines' API. The push is not counted. All engines pull at once, and each starts a container
 // on its default bridge as soon as the rollout allows it. No old container stops, and no client calls.
-func (d *deployer) measureEngines(ctx context.Context, t *table, how rollout) error {
+func (d *deployer) measureEngines(ctx context.Context, t *table.Table, how rollout) error {
 	if err := errors.Join(d.build(ctx, baseImage, d.tag, changeSize), d.docker(ctx, "", "push", d.tag)); err != nil {
 		return err
 	}
@@ -47,7 +48,7 @@ func (d *deployer) measureEngines(ctx context.Context, t *table, how rollout) er
 		}
 		return s.run(ctx, slot)
 	})
-	t.add(how.row(deployed, "s"), enginesAlone, time.Since(begun).Seconds())
+	t.Add(how.row(deployed, "s"), enginesAlone, time.Since(begun).Seconds())
 	return errors.Join(err, s.remove(ctx))
 }
 
@@ -61,11 +62,12 @@ func pull(ctx context.Context, engine *client.Client, image string) error {
 }
 
 // printEnginesAlone writes the results of measureEngines.
-func printEnginesAlone(w io.Writer, t *table) {
-	fmt.Fprintf(w, "\n| | %s, s | ratio to Docker Swarm |\n|---|---|---|\n", enginesAlone)
+func printEnginesAlone(w io.Writer, t *table.Table) {
+	table.Head(w, "", enginesAlone+", s", "ratio to Docker Swarm")
 	for _, how := range rollouts() {
-		if values := t.values[how.row(deployed, "s")]; len(values[enginesAlone]) > 0 {
-			fmt.Fprintf(w, "| %v | %s | %s |\n", how, cell(values[enginesAlone]), ratioOf(values[enginesAlone], values[dockerSwarm]))
+		row := how.row(deployed, "s")
+		if alone := t.Values(row, enginesAlone); len(alone) > 0 {
+			table.Row(w, how.String(), table.Spread(alone), table.Ratio(alone, t.Values(row, dockerSwarm)))
 		}
 	}
 }

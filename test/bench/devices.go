@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/features/devices/devicesapi"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 // plainTunnel runs on the entry, with the wireguard-go that meshd has inside. It prints the file for a client that calls $1.
@@ -33,12 +33,9 @@ type deviceBench struct {
 	laptop string
 }
 
-func benchDevices(ctx context.Context, l *lab.Lab, o netOptions) (err error) {
-	b := &deviceBench{}
-	if b.netBench, err = newNetBench(ctx, l, o, nil); err != nil {
-		return err
-	}
-	cmd := exec.Command("test/programs/laptop.sh", l.Name(), "1")
+func benchDevices(ctx context.Context, n *netBench) (err error) {
+	b := &deviceBench{script: script{netBench: n}}
+	cmd := exec.Command("test/programs/laptop.sh", n.lab.Name(), "1")
 	in, _ := cmd.StdinPipe() // they fail only after the start
 	out, _ := cmd.StdoutPipe()
 	b.step(cmd.Start)
@@ -55,7 +52,7 @@ func benchDevices(ctx context.Context, l *lab.Lab, o netOptions) (err error) {
 	b.meshctl(ctx, append(create, "--name=far", "--constraint=node.hostname==node1", benchImage)...)
 	b.up(ctx, "plain", b.on(ctx, entry, "sh", "-ec", plainTunnel, "sh", b.address[entry]))
 
-	t, stop := newTable("plain WireGuard", ourName), b.serveOn(entry, "192.168.99.1")
+	t, stop := table.New("plain WireGuard", ourName), b.serveOn(entry, "192.168.99.1")
 	b.compare(ctx, t, "one device")
 	for i := range 999 {
 		b.step(func() error {
@@ -70,15 +67,15 @@ func benchDevices(ctx context.Context, l *lab.Lab, o netOptions) (err error) {
 	b.on(ctx, entry, "ip", "link", "delete", "plain")
 	b.err = errors.Join(b.err, stop())
 	for range 3 {
-		t.add("from a power cut of the entry until a busy client is served, s", ourName, b.cutPower(ctx))
+		t.Add("from a power cut of the entry until a busy client is served, s", ourName, b.cutPower(ctx))
 	}
 	if b.err == nil {
-		t.print(os.Stdout)
+		t.Print(os.Stdout, goalOf)
 	}
 	return b.err
 }
 
-func (b *deviceBench) compare(ctx context.Context, t *table, with string) {
+func (b *deviceBench) compare(ctx context.Context, t *table.Table, with string) {
 	targets := []string{"192.168.99.1", "near.net.mesh.internal"}
 	for _, target := range targets { // as awaitServer, but from the laptop
 		b.await(ctx, func() { b.sh(ctx, `"$0" bench-client -mode echo -for 0s "$1"`, b.sample, at(target, netPort)) })
@@ -88,7 +85,7 @@ func (b *deviceBench) compare(ctx context.Context, t *table, with string) {
 			i, value := (n+n/2)%2, 0.0 // each goes first in turn
 			said := b.sh(ctx, `"$0" bench-client -mode "$1" -streams 1 -for 1s "$2"`, b.sample, m.name, at(targets[i], netPort))
 			b.step(func() error { _, err := fmt.Sscan(said, &value); return err })
-			t.add(tunnelRow+" "+with+": "+m.unit, t.columns[i], value*m.per)
+			t.Add(tunnelRow+" "+with+": "+m.unit, t.Columns[i], value*m.per)
 		}
 	}
 }

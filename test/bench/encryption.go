@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -26,11 +25,8 @@ func encryptionModes() []mode {
 }
 
 // benchEncryption compares the default path between nodes to a WireGuard device that is configured without meshd.
-func benchEncryption(ctx context.Context, l *lab.Lab, o netOptions) (err error) {
-	b, err := newNetBench(ctx, l, o, encryptionModes())
-	if err != nil {
-		return err
-	}
+func benchEncryption(ctx context.Context, b *netBench) (err error) {
+	b.modes = encryptionModes()
 	raw, err := b.tunnel("", "node1", "node2")
 	if err != nil {
 		return fmt.Errorf("WireGuard between nodes: %w", err)
@@ -134,15 +130,12 @@ func (b *netBench) makeEnd(node string, e rawEnd) (kind string, err error) {
 		return "", err
 	}
 	cmd := exec.Command(self, rawCommand)
-	var in, out, complaint bytes.Buffer
+	var in bytes.Buffer
 	if err := gob.NewEncoder(&in).Encode(e); err != nil {
 		return "", err
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = &in, &out, &complaint
-	if err := b.lab.Exec(node, cmd); err != nil {
-		return "", fmt.Errorf("%s: %w: %s", node, err, bytes.TrimSpace(complaint.Bytes()))
-	}
-	return strings.TrimSpace(out.String()), nil
+	cmd.Stdin = &in
+	return outputOn(b.lab, node, cmd)
 }
 
 // makeRaw creates the tunnel end that it reads from stdin and prints the WireGuard implementation.

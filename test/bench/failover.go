@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"slices"
 	"time"
@@ -14,6 +13,8 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/stats"
+	"github.com/meshd/meshd/test/bench/table"
 	"github.com/meshd/meshd/test/support/probe"
 )
 
@@ -29,30 +30,25 @@ const (
 )
 
 type failover struct {
-	*lab.Lab
-	sample string
+	*netBench
 	nodes  map[string]*client.Client // by name
-	addrs  map[string]string
 	writes int
 }
 
-func benchFailover(ctx context.Context, l *lab.Lab, rounds int, sample string) error {
-	f := &failover{Lab: l, sample: sample, nodes: map[string]*client.Client{}, addrs: map[string]string{}}
-	infos, err := l.Ls(ctx)
-	if err != nil {
-		return err
-	}
-	for _, n := range infos {
-		f.addrs[n.Name] = n.Address
-		if f.nodes[n.Name], err = l.MeshdClient(n.Name); err != nil {
+func benchFailover(ctx context.Context, b *netBench) error {
+	f := &failover{netBench: b, nodes: map[string]*client.Client{}}
+	for name := range b.address {
+		api, err := b.lab.MeshdClient(name)
+		if err != nil {
 			return err
 		}
+		f.nodes[name] = api
 	}
 	if err := f.serve(ctx); err != nil {
 		return err
 	}
 	var write, out, replaced []float64
-	for round := range rounds {
+	for round := range b.rounds {
 		w, err := f.loseLeader(ctx)
 		if err != nil {
 			return fmt.Errorf("leader lost: %w", err)
@@ -64,7 +60,7 @@ func benchFailover(ctx context.Context, l *lab.Lab, rounds int, sample string) e
 		fmt.Fprintf(os.Stderr, "round %d: a write took %.2fs, calls failed for %.2fs, replaced after %.2fs\n", round+1, w, o, r)
 		write, out, replaced = append(write, w), append(out, o), append(replaced, r)
 	}
-	fmt.Println("| power cut of | until | median (range), s | p95, s |\n|---|---|---|---|")
+	table.Head(os.Stdout, "power cut of", "until", "median (range), s", "p95, s")
 	for _, row := range []struct {
 		of, until string
 		took      []float64
@@ -73,15 +69,10 @@ func benchFailover(ctx context.Context, l *lab.Lab, rounds int, sample string) e
 		{"a worker", "no node leads clients to it any more", out},
 		{"a worker", "its tasks run elsewhere", replaced},
 	} {
-		fmt.Printf("| %s | %s | %s | %.2f |\n", row.of, row.until, cell(row.took), percentile(row.took, 95))
+		slices.Sort(row.took)
+		table.Row(os.Stdout, row.of, row.until, table.Spread(row.took), fmt.Sprintf("%.2f", stats.Percentile(row.took, 95)))
 	}
 	return nil
-}
-
-// percentile returns a percentile by the nearest-rank method.
-func percentile(v []float64, p float64) float64 {
-	v = slices.Sorted(slices.Values(v))
-	return v[max(0, int(math.Ceil(p/100*float64(len(v))))-1)]
 }
 
 // serve creates the service that clients call. Its tasks return to a node that has come back.
@@ -159,7 +150,7 @@ func (f *failover) loseLeader(ctx context.Context) (float64, error) {
 	cut := make(chan error, 1)
 	go func() {
 		time.Sleep(settle / 3)
-		cut <- f.Kill(ctx, lead)
+		cut <- f.lab.Kill(ctx, lead)
 	}()
 	var longest time.Duration
 	for end := time.Now().Add(3 * settle); time.Now().Before(end); {
@@ -169,7 +160,7 @@ func (f *failover) loseLeader(ctx context.Context) (float64, error) {
 		}
 		longest = max(longest, time.Since(begun))
 	}
-	if err := errors.Join(<-cut, f.Start(ctx, lead)); err != nil {
+	if err := errors.Join(<-cut, f.lab.Start(ctx, lead)); err != nil {
 		return 0, err
 	}
 	return longest.Seconds(), f.calm(ctx)
@@ -186,11 +177,11 @@ func (f *failover) write(ctx context.Context, asked string) bool {
 // ran as many tasks as before, in seconds.
 func (f *failover) loseWorker(ctx context.Context, worker string) (out, replaced float64, err error) {
 	var probes []*probe.Probe
-	for name, addr := range f.addrs {
+	for name, addr := range f.address {
 		if name == worker {
 			continue
 		}
-		p, err := probe.Start(f.Lab, probe.Spec{
+		p, err := probe.Start(f.lab, probe.Spec{
 			Node: lab.Client, Sample: f.sample, Target: fmt.Sprintf("http://%s:%d/", addr, failoverPort),
 			Every: 20 * time.Millisecond, Timeout: time.Second,
 		})
@@ -205,7 +196,7 @@ func (f *failover) loseWorker(ctx context.Context, worker string) (out, replaced
 		return 0, 0, err
 	}
 	cut := time.Now()
-	if err := f.Kill(ctx, worker); err != nil {
+	if err := f.lab.Kill(ctx, worker); err != nil {
 		return 0, 0, err
 	}
 	bounded, cancel := context.WithTimeout(ctx, limit)
@@ -233,7 +224,7 @@ func (f *failover) loseWorker(ctx context.Context, worker string) (out, replaced
 			out = max(out, s.Start.Sub(cut).Seconds())
 		}
 	}
-	if err := f.Start(ctx, worker); err != nil {
+	if err := f.lab.Start(ctx, worker); err != nil {
 		return 0, 0, err
 	}
 	return out, replaced, f.calm(ctx)

@@ -1,9 +1,6 @@
 package main
 
-import (
-	"fmt"
-	"strings"
-)
+import "strings"
 
 // goals returns the ratios that meshd aims at, by the beginning of a row's name.
 func goals() map[string]float64 {
@@ -19,12 +16,12 @@ func goals() map[string]float64 {
 	}
 }
 
-// goalOf returns the goal of a row as a text for the table, or "" if there is none.
-func goalOf(row string) string {
+// goalOf returns the goal of a row, or zero if there is none.
+func goalOf(row string) float64 {
 	for name, goal := range goals() {
 		if strings.HasPrefix(row, name) {
-			return fmt.Sprint(goal)
+			return goal
 		}
 	}
-	return ""
+	return 0
 }

@@ -49,147 +49,93 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
-	"syscall"
 
-	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/overlay/wireguard"
-	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/bench/rig"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 func main() {
-	if code, ran := lab.Reexec(); ran {
-		os.Exit(code)
+	helpers := map[string]func([]string) error{wireguard.HelperCommand: wireguard.Serve, rawCommand: makeRaw}
+	if len(os.Args) > 1 && helpers[os.Args[1]] != nil {
+		rig.Exit(helpers[os.Args[1]](os.Args[2:]))
 	}
-	if len(os.Args) > 1 {
-		if become := map[string]func([]string) error{wireguard.HelperCommand: wireguard.Serve, rawCommand: makeRaw}[os.Args[1]]; become != nil {
-			exit(become(os.Args[2:]))
-		}
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	exit(run(ctx))
+	rig.Main(run)
 }
 
-func exit(err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-		os.Exit(1)
-	}
-	os.Exit(0)
+// options holds the flags and the labs of a run.
+type options struct {
+	rounds, tasks, updates, scaleDowns        int
+	figures, sample, meshd, traefik, registry string
+
+	rig     *rig.Rig
+	cluster rig.Options // of each lab with meshd
+	base    *netBench   // runs the build to compare with, or is nil
 }
 
 // benchmark is a measurement and the size of the lab that it needs.
 type benchmark struct {
 	nodes, managers int
-	run             func(context.Context, *lab.Lab) error
+	run             func(context.Context, *netBench) error
 }
 
-var encrypted = flag.Bool("encrypted", false, "let the nodes encrypt, as by default, instead of trusting the lab's subnet")
+func benchmarks(nodes int) map[string]benchmark {
+	return map[string]benchmark{
+		"address": {3, 3, benchAddress}, "connections": {3, 1, benchConnections}, "create": {3, 3, benchCreate},
+		"deploy": {nodes, 1, benchDeploy}, "devices": {3, 1, benchDevices}, "encryption": {2, 1, benchEncryption},
+		"failover": {failoverNodes, 3, benchFailover}, "net": {3, 1, benchNet}, "primary": {3, 3, benchPrimary},
+		"responses": {3, 1, benchResponses}, "sleep": {3, 1, benchSleep}, "socket": {1, 1, benchSocket},
+		"steady": {3, 3, benchSteady}, "swarm": {nodes, 1, benchSwarm}, "turnover": {nodes, 1, benchTurnover},
+		"volumes": {3, 1, benchVolumes}, "vpn": {2, 1, benchVPN},
+	}
+}
 
-func run(ctx context.Context) error {
-	rounds := flag.Int("rounds", 7, "number of measurements per figure")
-	meshd := flag.String("meshd", "bin/meshd", "path of the daemon to measure")
+func run(ctx context.Context) (err error) {
+	o := options{rig: new(rig.Rig)}
+	flag.IntVar(&o.rounds, "rounds", 7, "number of measurements per figure")
+	flag.StringVar(&o.meshd, "meshd", "bin/meshd", "path of the daemon to measure")
 	base := flag.String("base", "", "connections, create, swarm, net, socket, vpn: directory with the programs of a build to compare with")
-	image := flag.String("image", "build/sample.tar", "image of the containers")
-	sample := flag.String("sample", "bin/sample", "path of the program that runs on the nodes themselves")
-	tasks := flag.Int("tasks", 10, "swarm: number of tasks of the service that is updated and loses tasks")
-	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: "+
+	flag.StringVar(&o.rig.Image, "image", "build/sample.tar", "image of the containers")
+	flag.StringVar(&o.sample, "sample", "bin/sample", "path of the program that runs on the nodes themselves")
+	flag.IntVar(&o.tasks, "tasks", 10, "swarm: number of tasks of the service that is updated and loses tasks")
+	flag.StringVar(&o.figures, "figures", "", "swarm: what to measure, separated by commas: "+
 		"create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup, recovery; "+
 		"create: replicas, volume; connections: tasks, rate, million; sleep: wake, step, awake, idle; all if empty")
 	nodes := flag.Int("nodes", 3, "deploy, swarm, turnover: number of nodes of each cluster")
-	updates := flag.Int("updates", 50, "turnover: number of rolling updates")
-	scaleDowns := flag.Int("scaledowns", 20, "turnover: number of times that the service loses most of its tasks")
-	traefik := flag.String("traefik", "build/bench/conda/bin/traefik", "turnover: path of Traefik")
-	registry := flag.String("registry", "build/registry/usr/bin/docker-registry", "deploy: path of the registry for Docker Swarm")
+	flag.IntVar(&o.updates, "updates", 50, "turnover: number of rolling updates")
+	flag.IntVar(&o.scaleDowns, "scaledowns", 20, "turnover: number of times that the service loses most of its tasks")
+	flag.StringVar(&o.traefik, "traefik", "build/bench/conda/bin/traefik", "turnover: path of Traefik")
+	flag.StringVar(&o.registry, "registry", "build/registry/usr/bin/docker-registry", "deploy: path of the registry for Docker Swarm")
+	encrypted := flag.Bool("encrypted", false, "let the nodes encrypt, as by default, instead of trusting the lab's subnet")
 	flag.Parse()
 	if flag.Arg(0) == "scale" {
-		return benchScale(ctx, *base, *rounds, flag.Args()[1:])
+		return benchScale(ctx, *base, o.rounds, flag.Args()[1:])
 	}
-	options := netOptions{rounds: *rounds, sample: *sample, meshd: *meshd, image: *image}
-	measure, ok := map[string]benchmark{
-		"address":    {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchAddress(ctx, l, options) }},
-		"steady":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchSteady(ctx, l, options) }},
-		"create":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchCreate(ctx, l, options, *figures) }},
-		"deploy":     {*nodes, 1, func(ctx context.Context, l *lab.Lab) error { return benchDeploy(ctx, l, options, *registry) }},
-		"encryption": {2, 1, func(ctx context.Context, l *lab.Lab) error { return benchEncryption(ctx, l, options) }},
-		"failover":   {failoverNodes, 3, func(ctx context.Context, l *lab.Lab) error { return benchFailover(ctx, l, *rounds, *sample) }},
-		"net": {3, 1, func(ctx context.Context, l *lab.Lab) error {
-			return benchmark{nodes: 3, managers: 1}.inLab(ctx, "benchruled", *meshd, *image, func(ctx context.Context, ruled *lab.Lab) error {
-				return benchNet(ctx, l, ruled, options)
-			})
-		}},
-		"vpn": {2, 1, func(ctx context.Context, l *lab.Lab) error { return benchVPN(ctx, l, options) }},
-		"swarm": {*nodes, 1, func(ctx context.Context, l *lab.Lab) error {
-			return benchSwarm(ctx, l, rivalOptions{options, *tasks, *figures})
-		}},
-		"turnover": {*nodes, 1, func(ctx context.Context, l *lab.Lab) error {
-			return benchTurnover(ctx, l, turnoverOptions{options, *updates, *scaleDowns, *traefik})
-		}},
-		"connections": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchConnections(ctx, l, options, *figures) }},
-		"devices":     {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchDevices(ctx, l, options) }},
-		"primary":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchPrimary(ctx, l, options) }},
-		"responses":   {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchResponses(ctx, l, options) }},
-		"sleep":       {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchSleep(ctx, l, options, *figures) }},
-		"socket":      {1, 1, func(ctx context.Context, l *lab.Lab) error { return benchSocket(ctx, l, options) }},
-		"volumes":     {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
-	}[flag.Arg(0)]
+	measure, ok := benchmarks(*nodes)[flag.Arg(0)]
 	if !ok {
 		return errors.New("name a benchmark: address, steady, connections, create, deploy, devices, net, encryption, failover, " +
 			"primary, responses, scale, sleep, socket, swarm, turnover, volumes or vpn")
 	}
-	if *base == "" {
-		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
-	}
-	if !slices.Contains([]string{"connections", "create", "swarm", "net", "socket", "vpn"}, flag.Arg(0)) || *rounds < minRounds {
-		return fmt.Errorf("-base needs the benchmark connections, create, swarm, net, socket or vpn, and at least %d rounds", minRounds)
-	}
-	return measure.inLab(ctx, "benchbase", filepath.Join(*base, "meshd"), *image, func(ctx context.Context, l *lab.Lab) error {
-		options.base = l
-		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
-	})
-}
-
-// inLab calls use with a new lab that runs the given daemon and has the image, and then removes the lab.
-func (b benchmark) inLab(ctx context.Context, purpose, meshd, image string, use func(context.Context, *lab.Lab) error) (err error) {
-	if _, err := os.Stat(meshd); err != nil {
-		return err
-	}
-	dir, err := os.MkdirTemp("", "meshd-bench")
+	o.sample, err = filepath.Abs(o.sample)
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	everywhere, there := "--prefer-offline-images", "" // the lab's engines use no registry
-	switch flag.Arg(0) {
-	case "net":
-		there = "--direct-routing=off"
-	case "deploy":
-		everywhere = ""
+	o.cluster = clusterFor(flag.Arg(0), measure, *encrypted)
+	defer func() { err = errors.Join(err, o.rig.Close(ctx)) }()
+	if *base != "" {
+		if !slices.Contains([]string{"connections", "create", "swarm", "net", "socket", "vpn"}, flag.Arg(0)) || o.rounds < table.MinRounds {
+			return fmt.Errorf("-base needs the benchmark connections, create, swarm, net, socket or vpn, and at least %d rounds", table.MinRounds)
+		}
+		o.base, err = o.meshdLab(ctx, "benchbase", filepath.Join(*base, "meshd"))
+		if err != nil {
+			return err
+		}
 	}
-	runs, err := flagged(dir, meshd, everywhere, there)
+	b, err := o.meshdLab(ctx, "bench", o.meshd)
 	if err != nil {
 		return err
 	}
-	name := labname.Of(purpose)
-	if err := labname.Clear(ctx, name); err != nil {
-		return err
-	}
-	l, err := lab.Up(ctx, lab.Options{
-		Name: name, Nodes: b.nodes, Managers: b.managers, Meshd: runs, Progress: os.Stderr,
-		EngineBridge: flag.Arg(0) == "net", Bare: flag.Arg(0) == "vpn",
-		Trusted: !*encrypted && flag.Arg(0) != "encryption",
-	})
-	defer func() {
-		err = errors.Join(err, lab.Down(context.WithoutCancel(ctx), name, os.Stderr))
-	}()
-	if err != nil {
-		return err
-	}
-	if err := l.Load(ctx, image); err != nil {
-		return err
-	}
-	return use(ctx, l)
+	return measure.run(ctx, b)
 }

@@ -3,11 +3,9 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"sync"
 	"time"
@@ -39,13 +37,6 @@ func netModes() []mode {
 	return []mode{{"stream", "Gbit/s", 8e-9, 1}, {"echo", "round trips/s", 1, 1}, {"connect", "connections/s", 1, 1}}
 }
 
-type netOptions struct {
-	rounds       int
-	sample       string
-	meshd, image string
-	base         *lab.Lab // runs the build to compare with, or is nil
-}
-
 // way is a path through the network: a client and the address that it calls.
 type way struct {
 	name   string
@@ -62,9 +53,9 @@ type way struct {
 	lab *lab.Lab
 }
 
-// netBench holds the cluster and what is measured in it.
+// netBench is a started lab, and what is measured in it.
 type netBench struct {
-	netOptions
+	options
 	modes    []mode
 	duration time.Duration // of one measurement
 	launcher []string      // precedes the command of each client
@@ -75,23 +66,6 @@ type netBench struct {
 	address6 map[string]string
 	ports    uint16   // number of the ports that paths have taken
 	reached  sync.Map // the ways that awaitServer has waited for
-}
-
-func newNetBench(ctx context.Context, l *lab.Lab, o netOptions, modes []mode) (*netBench, error) {
-	b := &netBench{netOptions: o, modes: modes, duration: netTime, lab: l, address: map[string]string{}, address6: map[string]string{}}
-	var err error
-	if b.sample, err = filepath.Abs(o.sample); err != nil {
-		return nil, err
-	}
-	nodes, err := l.Ls(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, n := range nodes {
-		b.address[n.Name], b.address6[n.Name] = n.Address, n.Address6
-	}
-	b.api, err = l.MeshdClient("node1")
-	return b, err
 }
 
 // serveOn runs the server on a node itself, at one of its addresses, until stop is called. It may not listen yet.
@@ -114,20 +88,6 @@ func (b *netBench) background(node string, cmd *exec.Cmd) (stop func() error) {
 		}
 		return errors.Join(cmd.Process.Signal(os.Interrupt), <-done)
 	}
-}
-
-// tunnelOnly is the node that accepts only packets with VXLAN.
-const tunnelOnly = "node3"
-
-// flagged writes a script to dir that runs meshd with one flag on all nodes, and another on tunnelOnly.
-func flagged(dir, meshd, everywhere, there string) (string, error) {
-	meshd, err := filepath.Abs(meshd)
-	if err != nil {
-		return "", err
-	}
-	path := filepath.Join(dir, "meshd")
-	script := fmt.Sprintf("#!/bin/sh\ncase \"$*\" in */%s/*) more=%s;; esac\nexec '%s' \"$@\" %s $more\n", tunnelOnly, there, meshd, everywhere)
-	return path, os.WriteFile(path, []byte(script), 0o755)
 }
 
 // onNetwork creates a network, to which the services that are created next are attached.

@@ -11,8 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/bench/cost"
+	"github.com/meshd/meshd/test/bench/stats"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 const (
@@ -26,12 +27,13 @@ const (
 	ofBase = ", " + baseName
 )
 
-// benchNet measures the kernel's work on each path by the method of package cost, and then real streams. ruled gets network policy.
-func benchNet(ctx context.Context, l, ruled *lab.Lab, o netOptions) (err error) {
-	b, err := newNetBench(ctx, l, o, netModes()[:1])
+// benchNet measures the kernel's work on each path by the method of package cost, and then real streams. A second lab has network policy.
+func benchNet(ctx context.Context, b *netBench) error {
+	ruled, err := b.meshdLab(ctx, "benchruled", b.meshd)
 	if err != nil {
 		return err
 	}
+	b.modes = netModes()[:1]
 	t, err := b.startTasks(ctx, nil)
 	if err != nil {
 		return err
@@ -40,12 +42,11 @@ func benchNet(ctx context.Context, l, ruled *lab.Lab, o netOptions) (err error) 
 	if err != nil {
 		return err
 	}
-	theirs, end, err := besideSwarm(ctx, o)
-	defer func() { err = errors.Join(err, end()) }()
+	theirs, err := besideSwarm(ctx, b.options)
 	if err != nil {
 		return err
 	}
-	others, err := otherRoutes(ctx, ruled, o)
+	others, err := otherRoutes(ctx, ruled, b.base)
 	if err != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func benchNet(ctx context.Context, l, ruled *lab.Lab, o netOptions) (err error) 
 	swarmPath := b.path(theirs.caller.netns, theirs.far.netns, theirs.far.addr, 0)
 	routes := slices.Concat(references, ours, []route{{swarmOverlay, bareNodes, 0, swarmPath}}, others)
 	time.Sleep(settling)
-	times, err := measureCosts(ctx, routes, costRounds*o.rounds)
+	times, err := measureCosts(ctx, routes, costRounds*b.rounds)
 	if err != nil {
 		return err
 	}
@@ -62,18 +63,10 @@ func benchNet(ctx context.Context, l, ruled *lab.Lab, o netOptions) (err error) 
 }
 
 // otherRoutes returns the paths in the cluster with rules, and those of the base build if there is one.
-func otherRoutes(ctx context.Context, ruled *lab.Lab, o netOptions) ([]route, error) {
-	b, err := newNetBench(ctx, ruled, o, nil)
-	if err != nil {
-		return nil, err
-	}
-	routes, err := b.ruledRoutes(ctx)
-	if err != nil || o.base == nil {
+func otherRoutes(ctx context.Context, ruled, base *netBench) ([]route, error) {
+	routes, err := ruled.ruledRoutes(ctx)
+	if err != nil || base == nil {
 		return routes, err
-	}
-	base, err := newNetBench(ctx, o.base, o, nil)
-	if err != nil {
-		return nil, err
 	}
 	t, err := base.startTasks(ctx, nil)
 	if err != nil {
@@ -107,24 +100,23 @@ func printHeader(w io.Writer, first string, last ...string) {
 	for _, kind := range timedKinds {
 		columns = append(columns, kind.Name)
 	}
-	columns = append(columns, last...)
-	fmt.Fprintf(w, "\n| %s |\n%s|\n", strings.Join(columns, " | "), strings.Repeat("|---", len(columns)))
+	table.Head(w, append(columns, last...)...)
 }
 
 // printCosts prints the microseconds of the references, and the ratios of the other routes to them.
 func printCosts(w io.Writer, routes []route, times map[string]cost.Times) {
 	printHeader(w, "CPU time", "datagrams/s", "compared with", "goal")
 	for _, r := range routes {
-		fmt.Fprintf(w, "| %s |", r.name)
+		cells := []string{r.name}
 		for _, kind := range timedKinds {
 			if own := times[r.name][kind.Name]; r.against == "" {
-				fmt.Fprintf(w, " %s µs |", short(median(own)))
+				cells = append(cells, table.Median(own)+" µs")
 			} else {
-				fmt.Fprintf(w, " %s |", ratioOf(own, times[r.against][kind.Name]))
+				cells = append(cells, table.Ratio(own, times[r.against][kind.Name]))
 			}
 		}
-		goal := strings.TrimPrefix(fmt.Sprint(r.goal), "0")
-		fmt.Fprintf(w, " %.0f,000 | %s | %s |\n", 1e3/median(times[r.name][cost.Datagrams.Name]), r.against, goal)
+		rate := fmt.Sprintf("%.0f,000", 1e3/stats.Median(times[r.name][cost.Datagrams.Name]))
+		table.Row(w, append(cells, rate, r.against, table.Goal(r.goal))...)
 	}
 }
 
@@ -136,15 +128,15 @@ func compareCosts(w io.Writer, routes []route, times map[string]cost.Times) erro
 	var errs []error
 	printHeader(w, "CPU time against the base", cost.Datagrams.Name)
 	for _, r := range routes {
-		fmt.Fprintf(w, "| %s |", r.name)
+		cells := []string{r.name}
 		for _, kind := range cost.Kinds {
-			ratio := median(ratios(times[r.name][kind.Name], times[r.name+ofBase][kind.Name]))
-			fmt.Fprintf(w, " %.2f |", ratio)
+			ratio := stats.Ratio(times[r.name][kind.Name], times[r.name+ofBase][kind.Name])
+			cells = append(cells, fmt.Sprintf("%.2f", ratio))
 			if ratio >= worstLoss {
 				errs = append(errs, fmt.Errorf("%s, %s: %.0f %% worse than the base", r.name, kind.Name, 100*(ratio-1)))
 			}
 		}
-		fmt.Fprintln(w)
+		table.Row(w, cells...)
 	}
 	return errors.Join(errs...)
 }
@@ -153,19 +145,19 @@ func compareCosts(w io.Writer, routes []route, times map[string]cost.Times) erro
 func printPrograms(w io.Writer, routes []route) error {
 	printHeader(w, "eBPF programs, runs × ns")
 	for _, r := range routes {
-		fmt.Fprintf(w, "| %s |", r.name)
+		cells := []string{r.name}
 		for _, kind := range timedKinds {
 			programs, err := cost.Programs(r.Path, kind)
 			if err != nil {
 				return err
 			}
-			var cells []string
+			var each []string
 			for _, name := range slices.Sorted(maps.Keys(programs)) {
-				cells = append(cells, fmt.Sprintf("%s %.0f × %d", name, programs[name].Runs, programs[name].Each.Nanoseconds()))
+				each = append(each, fmt.Sprintf("%s %.0f × %d", name, programs[name].Runs, programs[name].Each.Nanoseconds()))
 			}
-			fmt.Fprintf(w, " %s |", strings.Join(cells, ", "))
+			cells = append(cells, strings.Join(each, ", "))
 		}
-		fmt.Fprintln(w)
+		table.Row(w, cells...)
 	}
 	return nil
 }

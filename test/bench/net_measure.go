@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -9,25 +8,16 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
-// compare measures the paths between real processes, and prints the results.
-func (b *netBench) compare(ctx context.Context, ways []way) error {
-	results := map[string][]float64{}
-	if err := b.measure(ctx, ways, results); err != nil {
-		return err
-	}
-	b.print(ways, results)
-	return nil
-}
-
-// measure measures the paths alternately, so that other load on the machine affects all of them alike.
-func (b *netBench) measure(ctx context.Context, ways []way, results map[string][]float64) error {
-	ways = slices.Clone(ways)
+// compare measures the paths between real processes and prints the results. They take turns, so that other load affects all alike.
+func (b *netBench) compare(ctx context.Context, given []way) error {
+	var results table.Table
+	ways := slices.Clone(given)
 	for round := range b.rounds + 1 {
 		for _, w := range ways {
 			for _, m := range b.modes {
@@ -38,14 +28,14 @@ func (b *netBench) measure(ctx context.Context, ways []way, results map[string][
 				if err := ctx.Err(); err != nil {
 					return err
 				}
-				fmt.Fprintf(os.Stderr, "round %d: %s: %.2f %s\n", round, w.name, value, m.unit)
 				if round > 0 { // the first round fills the caches
-					results[m.unit+w.name] = append(results[m.unit+w.name], value)
+					results.Add(w.name, m.unit, value)
 				}
 			}
 		}
 		slices.Reverse(ways) // a measurement may affect the next
 	}
+	b.print(given, &results)
 	return nil
 }
 
@@ -89,47 +79,26 @@ func (b *netBench) runClient(w way, m mode, duration time.Duration) (float64, er
 		args = append(args, "-message", w.message)
 	}
 	args = slices.Concat(b.launcher, args, []string{w.target})
-	cmd := exec.Command(args[0], args[1:]...)
-	var out, complaint bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &complaint
-	if err := cmp.Or(w.lab, b.lab).Exec(w.node, cmd); err != nil {
-		return 0, fmt.Errorf("%w: %s", err, bytes.TrimSpace(complaint.Bytes()))
+	out, err := outputOn(cmp.Or(w.lab, b.lab), w.node, exec.Command(args[0], args[1:]...))
+	if err != nil {
+		return 0, err
 	}
-	value, err := strconv.ParseFloat(strings.TrimSpace(out.String()), 64)
+	value, err := strconv.ParseFloat(out, 64)
 	return value * m.per, err
 }
 
-func (b *netBench) print(ways []way, results map[string][]float64) {
+func (b *netBench) print(ways []way, results *table.Table) {
 	for _, m := range b.modes {
-		fmt.Printf("\n| %s | median (range) | ratio (median of rounds) | to | goal |\n|---|---|---|---|---|\n", m.unit)
+		table.Head(os.Stdout, m.unit, "median (range)", "ratio (median of rounds)", "to", "goal")
 		for _, w := range ways {
-			v := results[m.unit+w.name]
+			v, goal := results.Values(w.name, m.unit), table.Goal(w.goal)
 			if len(w.against) == 0 {
-				fmt.Printf("| %s | %s |  |  |  |\n", w.name, cell(v))
+				table.Row(os.Stdout, w.name, table.Spread(v), "", "", "")
 			}
-			for i, to := range w.against {
-				goal := ""
-				if i == 0 && w.goal != 0 {
-					goal = fmt.Sprint(w.goal)
-				}
-				fmt.Printf("| %s | %s | %s | %s | %s |\n", w.name, cell(v), ratioOf(v, results[m.unit+to]), to, goal)
+			for _, to := range w.against {
+				table.Row(os.Stdout, w.name, table.Spread(v), table.Ratio(v, results.Values(to, m.unit)), to, goal)
+				goal = "" // it applies only to the first comparison
 			}
 		}
 	}
-}
-
-func ratios(v, to []float64) []float64 {
-	out := make([]float64, len(v))
-	for i := range v {
-		out[i] = v[i] / to[i]
-	}
-	return out
-}
-
-// short formats a number with three significant digits.
-func short(v float64) string {
-	if v >= 100 {
-		return strconv.FormatFloat(v, 'f', 0, 64)
-	}
-	return strconv.FormatFloat(v, 'g', 3, 64)
 }

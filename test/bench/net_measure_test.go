@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/rig"
 	"github.com/meshd/meshd/test/support/need"
 )
 
@@ -37,24 +37,25 @@ func TestMeasurementWaitsForItsServer(t *testing.T) {
 	if err := errors.Join(err, os.WriteFile(late, fmt.Appendf(nil, lateServer, sample), 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	measure := func(ctx context.Context, l *lab.Lab) error {
-		b, err := newNetBench(ctx, l, netOptions{sample: late}, nil)
-		if err != nil {
-			return err
+	labs := rig.Rig{Image: "build/sample.tar"}
+	defer func() {
+		if err := labs.Close(t.Context()); err != nil {
+			t.Error(err)
 		}
-		b.duration = relaxed
-		w, stream := way{node: lab.Client, target: at(b.address["node1"], netPort)}, netModes()[0]
-		stop := b.serveOn("node1", b.address["node1"])
-		_, err = b.once(w, stream)
-		if err := errors.Join(err, stop()); err != nil {
-			return err
-		}
-		if _, err := b.once(w, stream); err == nil {
-			return errors.New("a measurement has succeeded after the end of its server")
-		}
-		return nil
-	}
-	if err := (benchmark{nodes: 1, managers: 1}).inLab(t.Context(), "benchwait", "bin/meshd", "build/sample.tar", measure); err != nil {
+	}()
+	o := options{sample: late, rig: &labs, cluster: clusterFor("", benchmark{nodes: 1, managers: 1}, false)}
+	b, err := o.meshdLab(t.Context(), "benchwait", "bin/meshd")
+	if err != nil {
 		t.Fatal(err)
+	}
+	b.duration = relaxed
+	w, stream := way{node: lab.Client, target: at(b.address["node1"], netPort)}, netModes()[0]
+	stop := b.serveOn("node1", b.address["node1"])
+	_, err = b.once(w, stream)
+	if err := errors.Join(err, stop()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.once(w, stream); err == nil {
+		t.Error("a measurement has succeeded after the end of its server")
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 const (
@@ -54,13 +54,9 @@ done >/dev/null 2>&1`
 // primaryBench has examples/postgres, HAProxy in front of it, and a container for clients.
 type primaryBench struct{ script }
 
-func benchPrimary(ctx context.Context, l *lab.Lab, o netOptions) error {
-	b := &primaryBench{}
-	b.netBench, b.err = newNetBench(ctx, l, o, nil)
-	if b.err != nil {
-		return b.err
-	}
-	b.step(func() error { return l.Load(ctx, "build/apps/patroni.tar") })
+func benchPrimary(ctx context.Context, n *netBench) error {
+	b := &primaryBench{script{netBench: n}}
+	b.step(func() error { return n.lab.Load(ctx, "build/apps/patroni.tar") })
 	b.on(ctx, "node1", "env", "POSTGRES_PASSWORD=bench", "PATRONI_IMAGE="+patroniImage, b.beside("meshctl"),
 		"stack", "deploy", "--detach=false", "--resolve-image=never", "-c", "examples/postgres/stack.yaml", "pg")
 	create := []string{"service", "create", "--no-resolve-image", "--init", "--network=pg_default", "--constraint=node.hostname==node1"}
@@ -69,8 +65,8 @@ func benchPrimary(ctx context.Context, l *lab.Lab, o netOptions) error {
 		patroniImage, "sleep", "infinity")...)
 	b.await(ctx, func() { b.in(ctx, "load", "pgbench --initialize; psql -c 'CREATE TABLE writes (n int)'") })
 
-	pauses, rates := newTable("HAProxy", ourName), newTable("the task's address", "the name")
-	for round := 0; round < o.rounds && b.err == nil; round++ {
+	pauses, rates := table.New("HAProxy", ourName), table.New("the task's address", "the name")
+	for round := 0; round < n.rounds && b.err == nil; round++ {
 		b.await(ctx, func() {
 			b.in(ctx, "load", `psql -c "SELECT 1 / (count(*) / 2) FROM pg_stat_replication WHERE state = 'streaming'"`)
 		})
@@ -82,24 +78,24 @@ func benchPrimary(ctx context.Context, l *lab.Lab, o netOptions) error {
 		b.in(ctx, "pg_db", "kill 1")
 		theirs, ours := b.number(b.in(ctx, "load", firstWrite, "haproxy")), b.number(b.in(ctx, "load", firstWrite, "db"))
 		promoted := b.number(b.in(ctx, "pg_db", promotedAt))
-		pauses.add(promotionRow, "HAProxy", theirs-promoted)
-		pauses.add(promotionRow, ourName, ours-promoted)
+		pauses.Add(promotionRow, "HAProxy", theirs-promoted)
+		pauses.Add(promotionRow, ourName, ours-promoted)
 	}
 	if b.err == nil {
-		pauses.print(os.Stdout)
+		pauses.Print(os.Stdout, goalOf)
 		fmt.Println()
-		rates.print(os.Stdout)
+		rates.Print(os.Stdout, goalOf)
 	}
 	return b.err
 }
 
 // compareRates only reads, because waits for the disk would hide the cost of the network.
-func (b *primaryBench) compareRates(ctx context.Context, t *table, primary string) {
+func (b *primaryBench) compareRates(ctx context.Context, t *table.Table, primary string) {
 	hosts, order := []string{primary, "db"}, []int{0, 1}
 	for range 6 {
 		for _, i := range order {
 			_, rate, _ := strings.Cut(b.in(ctx, "load", `pgbench --no-vacuum --select-only --client=4 --time=1 --host="$1"`, hosts[i]), "tps = ")
-			t.add(pgbenchRow, t.columns[i], b.number(rate))
+			t.Add(pgbenchRow, t.Columns[i], b.number(rate))
 		}
 		slices.Reverse(order)
 	}

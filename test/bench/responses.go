@@ -22,11 +22,8 @@ const (
 
 // benchResponses compares round trips that the balancer counts as responses of HTTP to others of the same length. That is the worst case:
 // the server does no work, and each of its packets is counted.
-func benchResponses(ctx context.Context, l *lab.Lab, o netOptions) error {
-	b, err := newNetBench(ctx, l, o, []mode{{"echo", "round trips/s", 1, 1}})
-	if err != nil {
-		return err
-	}
+func benchResponses(ctx context.Context, b *netBench) error {
+	b.modes = []mode{{"echo", "round trips/s", 1, 1}}
 	b.duration, b.launcher = responsesTime, []string{"taskset", "-c", responsesCPU}
 	if err := b.onNetwork(ctx, "bench"); err != nil {
 		return err
@@ -42,7 +39,7 @@ func benchResponses(ctx context.Context, l *lab.Lab, o netOptions) error {
 	if err != nil {
 		return err
 	}
-	if err := l.Exec("node2", exec.CommandContext(ctx, "taskset", "-apc", responsesCPU, strconv.Itoa(server.pid))); err != nil {
+	if err := b.lab.Exec("node2", exec.CommandContext(ctx, "taskset", "-apc", responsesCPU, strconv.Itoa(server.pid))); err != nil {
 		return fmt.Errorf("pin the server: %w", err)
 	}
 	var ways []way

@@ -2,19 +2,17 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 // rival is one of the systems that are compared, Docker Swarm or a build of meshd. All have clusters with one manager and the same number of workers,
@@ -24,30 +22,22 @@ type rival struct {
 	name    string
 	daemons []string // processes on each node other than containers and their shims
 	// vips reports whether services have virtual addresses and ports in the routing mesh.
-	vips  bool
-	tasks int               // number of tasks of the service web
-	node  map[string]string // names of the nodes by ID
+	vips bool
+	node map[string]string // names of the nodes by ID
 
 	server, caller instance // on node2 and node1; the server answers bench-client
 }
 
 // Names of the rivals.
-const dockerSwarm, ourName, baseName = "Docker Swarm", "meshd", "base"
-
-type rivalOptions struct {
-	netOptions
-	tasks   int    // number of tasks of the service web
-	figures string // names of steps, separated by commas; all if empty
-}
+const dockerSwarm, ourName, baseName = "Docker Swarm", table.Ours, table.Base
 
 // benchSwarm prints a table of all figures. Each is measured with one rival after the other.
-func benchSwarm(ctx context.Context, l *lab.Lab, o rivalOptions) (err error) {
-	steps, err := chooseSteps(o.figures)
+func benchSwarm(ctx context.Context, ours *netBench) error {
+	steps, err := chooseSteps(ours.figures)
 	if err != nil {
 		return err
 	}
-	ours, theirs, end, err := bothSwarms(ctx, l, o.netOptions)
-	defer func() { err = errors.Join(err, end()) }()
+	theirs, err := ours.swarmLab(ctx, len(ours.address))
 	if err != nil {
 		return err
 	}
@@ -55,23 +45,19 @@ func benchSwarm(ctx context.Context, l *lab.Lab, o rivalOptions) (err error) {
 		{netBench: ours, name: ourName, daemons: []string{lab.Engine, "containerd", lab.Meshd}},
 		{netBench: theirs, name: dockerSwarm, daemons: []string{lab.Engine, "containerd"}},
 	}
-	if o.base != nil {
-		base, err := newNetBench(ctx, o.base, o.netOptions, nil)
-		if err != nil {
-			return err
-		}
+	if ours.base != nil {
 		// The builds are at both ends, so that they swap places after each round.
-		rivals = append(rivals, &rival{netBench: base, name: baseName, daemons: rivals[0].daemons})
+		rivals = append(rivals, &rival{netBench: ours.base, name: baseName, daemons: rivals[0].daemons})
 	}
-	t := newTable(dockerSwarm, ourName, created(one), created(o.tasks), created(many))
+	t := table.New(dockerSwarm, ourName, created(one), created(ours.tasks), created(many))
 	vips := hasIPVS()
 	for _, r := range rivals {
-		r.vips, r.tasks = vips, o.tasks
+		r.vips = vips
 		if err := r.deploy(ctx); err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}
 	}
-	for round := range o.rounds {
+	for round := range ours.rounds {
 		for _, s := range steps {
 			if err := s.take(ctx, rivals, t); err != nil {
 				return fmt.Errorf("round %d, %s: %w", round+1, s.name, err)
@@ -79,9 +65,9 @@ func benchSwarm(ctx context.Context, l *lab.Lab, o rivalOptions) (err error) {
 		}
 		slices.Reverse(rivals) // the first measurement may affect the second
 	}
-	t.print(os.Stdout)
+	t.Print(os.Stdout, goalOf)
 	printBare(os.Stdout, t, rivals[0].bareRows())
-	return t.compareBuilds(os.Stdout)
+	return t.CompareBuilds(os.Stdout)
 }
 
 // hasIPVS reports whether the kernel has IPVS, which Docker Swarm needs for virtual addresses and the routing mesh.
@@ -140,17 +126,11 @@ func (r *rival) wait(ctx context.Context, done func(context.Context) (bool, erro
 	return waitEvery(ctx, relaxed, done)
 }
 
-func waitEvery(ctx context.Context, interval time.Duration, done func(context.Context) (bool, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, slowness.Stretch(limit))
-	defer cancel()
-	return untilEvery(ctx, interval, func() (bool, error) { return done(ctx) })
-}
-
 // step measures figures that belong together.
 type step struct {
 	name   string
 	always bool // other steps depend on it
-	take   func(context.Context, []*rival, *table) error
+	take   func(context.Context, []*rival, *table.Table) error
 }
 
 func allSteps() []step {
@@ -163,12 +143,12 @@ func allSteps() []step {
 		{"update", false, inTurn((*rival).update)},
 		{"container", false, inTurn((*rival).loseContainer)},
 		{"worker", false, inTurn((*rival).loseWorker)},
-		{"end", true, inTurn(func(r *rival, ctx context.Context, _ *table) error { return r.remove(ctx, web) })},
+		{"end", true, inTurn(func(r *rival, ctx context.Context, _ *table.Table) error { return r.remove(ctx, web) })},
 	}
 }
 
-func inTurn(take func(*rival, context.Context, *table) error) func(context.Context, []*rival, *table) error {
-	return func(ctx context.Context, rivals []*rival, t *table) error {
+func inTurn(take func(*rival, context.Context, *table.Table) error) func(context.Context, []*rival, *table.Table) error {
+	return func(ctx context.Context, rivals []*rival, t *table.Table) error {
 		for _, r := range rivals {
 			if err := take(r, ctx, t); err != nil {
 				return fmt.Errorf("%s: %w", r.name, err)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 // bareGoal is the ratio of meshd's time to that of the engines alone that meshd aims at, for many containers.
@@ -36,7 +38,7 @@ func bareKinds() []bareKind {
 
 // bareEngines does what the rivals do with their services, through the engines' own API. The results estimate the engine's
 // share of a task's time. They are no strict lower bound, since they include the work of the engine's bridge driver.
-func bareEngines(ctx context.Context, rivals []*rival, t *table) error {
+func bareEngines(ctx context.Context, rivals []*rival, t *table.Table) error {
 	// The builds take turns, because this work makes the daemons grow.
 	ours := rivals[slices.IndexFunc(rivals, func(r *rival) bool { return r.name != dockerSwarm })]
 	c, err := newCreator(ctx, ours.lab)
@@ -75,14 +77,14 @@ func bareEngines(ctx context.Context, rivals []*rival, t *table) error {
 }
 
 // measureBare adds the rows of bareRows for one kind of containers.
-func (r *rival) measureBare(ctx context.Context, c *creator, kind bareKind, t *table) error {
+func (r *rival) measureBare(ctx context.Context, c *creator, kind bareKind, t *table.Table) error {
 	for _, n := range []int{one, many} {
 		all, err := c.raw(ctx, n, kind.networks...)
 		if err != nil {
 			return err
 		}
-		t.add(created(n), kind.name, all.took)
-		t.add(spentFor(n), kind.name, all.spent)
+		t.Add(created(n), kind.name, all.took)
+		t.Add(spentFor(n), kind.name, all.spent)
 	}
 	service := newBareService(c.engines, r.tasks, kind.networks)
 	for _, step := range []struct {
@@ -97,7 +99,7 @@ func (r *rival) measureBare(ctx context.Context, c *creator, kind bareKind, t *t
 		if err := step.do(); err != nil {
 			return err
 		}
-		t.add(step.row, kind.name, time.Since(began).Seconds())
+		t.Add(step.row, kind.name, time.Since(began).Seconds())
 	}
 	return service.remove(ctx)
 }
@@ -108,20 +110,20 @@ func (r *rival) bareRows() []string {
 }
 
 // printBare writes the results of bareEngines, if there are any, with their ratios to the rivals.
-func printBare(w io.Writer, t *table, rows []string) {
-	if len(t.values[created(many)][bareKinds()[0].name]) == 0 {
+func printBare(w io.Writer, t *table.Table, rows []string) {
+	if len(t.Values(created(many), bareKinds()[0].name)) == 0 {
 		return
 	}
-	fmt.Fprintf(w, "\n| through the engines' API, %d at a time | containers with | | ratio to Docker Swarm | meshd's ratio to it | goal |\n", rawAtOnce)
-	fmt.Fprintln(w, "|---|---|---|---|---|---|")
+	table.Head(w, fmt.Sprintf("through the engines' API, %d at a time", rawAtOnce), "containers with", "",
+		"ratio to Docker Swarm", "meshd's ratio to it", "goal")
 	for _, row := range rows {
-		values, goal := t.values[row], ""
+		theirs, ours, goal := t.Values(row, dockerSwarm), t.Values(row, ourName), ""
 		if row == created(many) {
-			goal = fmt.Sprint(bareGoal)
+			goal = table.Goal(bareGoal)
 		}
 		for _, kind := range bareKinds() {
-			bare := values[kind.name]
-			fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s |\n", row, kind.name, cell(bare), ratioOf(bare, values[dockerSwarm]), ratioOf(values[ourName], bare), goal)
+			bare := t.Values(row, kind.name)
+			table.Row(w, row, kind.name, table.Spread(bare), table.Ratio(bare, theirs), table.Ratio(ours, bare), goal)
 		}
 	}
 }

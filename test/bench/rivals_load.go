@@ -9,10 +9,11 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/internal/tick"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 // requests measures the rates of requests on each path to the server, and of DNS queries, with eight clients in parallel.
-func (r *rival) requests(_ context.Context, t *table) error {
+func (r *rival) requests(_ context.Context, t *table.Table) error {
 	const atOnce = 8
 	ways := []way{
 		{name: "task's address, across nodes", node: "node1", pid: r.caller.pid, target: at(r.server.addr, netPort)},
@@ -34,12 +35,12 @@ func (r *rival) requests(_ context.Context, t *table) error {
 	return r.note(t, names, mode{"lookup", "DNS queries/s", 1, atOnce})
 }
 
-func (r *rival) note(t *table, w way, m mode) error {
+func (r *rival) note(t *table.Table, w way, m mode) error {
 	value, err := r.once(w, m)
 	if err != nil {
 		return fmt.Errorf("%s, %s: %w", w.name, m.unit, err)
 	}
-	t.add(w.name+", "+m.unit, r.name, value)
+	t.Add(w.name+", "+m.unit, r.name, value)
 	return nil
 }
 
@@ -47,7 +48,7 @@ func (r *rival) note(t *table, w way, m mode) error {
 const idleTime = 10 * time.Second
 
 // idle measures memory and CPU time of the idle daemons, of all rivals at the same time.
-func idle(ctx context.Context, rivals []*rival, t *table) error {
+func idle(ctx context.Context, rivals []*rival, t *table.Table) error {
 	time.Sleep(settle)
 	before, err := useOf(rivals)
 	if err != nil {
@@ -99,11 +100,11 @@ func (u use) plus(v use, share float64) use {
 }
 
 // note adds rows for the use during idleTime.
-func (u use) note(t *table, whose, column string) {
-	t.add(whose+" memory, MiB", column, u.memory)
-	t.add(whose+" memory without files, MiB", column, u.anonymous)
-	t.add(whose+" CPU, % of a core", column, 100*u.cpu/idleTime.Seconds())
-	t.add(whose+" wake-ups a second", column, u.wakeUps/idleTime.Seconds())
+func (u use) note(t *table.Table, whose, column string) {
+	t.Add(whose+" memory, MiB", column, u.memory)
+	t.Add(whose+" memory without files, MiB", column, u.anonymous)
+	t.Add(whose+" CPU, % of a core", column, 100*u.cpu/idleTime.Seconds())
+	t.Add(whose+" wake-ups a second", column, u.wakeUps/idleTime.Seconds())
 }
 
 func useOf(rivals []*rival) (map[daemon]use, error) {

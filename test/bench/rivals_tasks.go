@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
+	"github.com/meshd/meshd/test/bench/table"
 	"github.com/meshd/meshd/test/support/probe"
 )
 
@@ -28,7 +29,7 @@ const (
 )
 
 // create measures the creation of a service with one task and of one with many.
-func (r *rival) create(ctx context.Context, t *table) error {
+func (r *rival) create(ctx context.Context, t *table.Table) error {
 	for _, n := range []int{one, many} {
 		if err := r.createOf(ctx, t, n); err != nil {
 			return err
@@ -40,10 +41,12 @@ func (r *rival) create(ctx context.Context, t *table) error {
 	return nil
 }
 
-func (r *rival) createWeb(ctx context.Context, t *table) error { return r.createOf(ctx, t, r.tasks) }
+func (r *rival) createWeb(ctx context.Context, t *table.Table) error {
+	return r.createOf(ctx, t, r.tasks)
+}
 
 // createOf measures the time from the request until the API reports that all tasks run. Tasks restart without delay; the default is 5 s in both systems.
-func (r *rival) createOf(ctx context.Context, t *table, n int) error {
+func (r *rival) createOf(ctx context.Context, t *table.Table, n int) error {
 	spec := r.replicas(web, n)
 	var none time.Duration
 	spec.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionAny, Delay: &none}
@@ -64,12 +67,12 @@ func (r *rival) createOf(ctx context.Context, t *table, n int) error {
 	if err := r.allEvery(ctx, interval, n, func(swarm.Task) bool { return true }); err != nil {
 		return fmt.Errorf("%d tasks: %w", n, err)
 	}
-	t.add(created(n), r.name, time.Since(start).Seconds())
+	t.Add(created(n), r.name, time.Since(start).Seconds())
 	after, err := spent(ctx, r.lab)
 	if err != nil {
 		return err
 	}
-	t.add(spentFor(n), r.name, (after-before)/float64(n))
+	t.Add(spentFor(n), r.name, (after-before)/float64(n))
 	return nil
 }
 
@@ -125,7 +128,7 @@ func (r *rival) updated() string {
 }
 
 // update replaces all tasks of web while clients call it by its name and through the routing mesh.
-func (r *rival) update(ctx context.Context, t *table) error {
+func (r *rival) update(ctx context.Context, t *table.Table) error {
 	ways := map[string]probe.Spec{
 		"by name": {Node: "node1", PID: r.caller.pid, Target: "http://" + at(web, webPort) + "/"},
 	}
@@ -150,7 +153,7 @@ func (r *rival) update(ctx context.Context, t *table) error {
 	took := time.Since(begun)
 	time.Sleep(settle)
 	ended := time.Now()
-	t.add(r.updated(), r.name, took.Seconds())
+	t.Add(r.updated(), r.name, took.Seconds())
 	for name, p := range probes {
 		if err := p.Stop(); err != nil {
 			return err
@@ -159,7 +162,7 @@ func (r *rival) update(ctx context.Context, t *table) error {
 		if len(calls) == 0 {
 			return fmt.Errorf("no call %s during the update", name)
 		}
-		t.add("calls lost during it, "+name+", %", r.name, 100*float64(len(lost))/float64(len(calls)))
+		t.Add("calls lost during it, "+name+", %", r.name, 100*float64(len(lost))/float64(len(calls)))
 	}
 	return r.wait(ctx, func(ctx context.Context) (bool, error) { // the update monitors the last tasks for a while
 		s, err := r.api.ServiceInspect(ctx, web, client.ServiceInspectOptions{})
@@ -185,7 +188,7 @@ func (r *rival) replaceAll(ctx context.Context) error {
 const containerReplaced = "container killed to replaced, s"
 
 // loseContainer kills one of web's containers and waits until it is replaced.
-func (r *rival) loseContainer(ctx context.Context, t *table) error {
+func (r *rival) loseContainer(ctx context.Context, t *table.Table) error {
 	running, err := runningTasks(ctx, r.api, web)
 	if err != nil {
 		return err
@@ -203,12 +206,12 @@ func (r *rival) loseContainer(ctx context.Context, t *table) error {
 	if err := r.allEvery(ctx, precise, r.tasks, func(t swarm.Task) bool { return t.ID != victim.ID }); err != nil {
 		return err
 	}
-	t.add(containerReplaced, r.name, time.Since(begun).Seconds())
+	t.Add(containerReplaced, r.name, time.Since(begun).Seconds())
 	return nil
 }
 
 // loseWorker cuts the power of the last node, waits until its tasks are replaced, and starts it again.
-func (r *rival) loseWorker(ctx context.Context, t *table) error {
+func (r *rival) loseWorker(ctx context.Context, t *table.Table) error {
 	last := "node" + strconv.Itoa(len(r.address))
 	begun := time.Now()
 	if err := r.lab.Kill(ctx, last); err != nil {
@@ -217,7 +220,7 @@ func (r *rival) loseWorker(ctx context.Context, t *table) error {
 	if err := r.all(ctx, r.tasks, func(t swarm.Task) bool { return r.node[t.NodeID] != last }); err != nil {
 		return err
 	}
-	t.add("power cut of a worker to all tasks replaced, s", r.name, time.Since(begun).Seconds())
+	t.Add("power cut of a worker to all tasks replaced, s", r.name, time.Since(begun).Seconds())
 	if err := r.lab.Start(ctx, last); err != nil {
 		return err
 	}

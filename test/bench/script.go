@@ -1,7 +1,7 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os/exec"
@@ -23,17 +23,11 @@ func (b *script) step(do func() error) {
 }
 
 // on runs a command on a node and returns its output.
-func (b *script) on(ctx context.Context, node string, args ...string) string {
-	var out, said bytes.Buffer
-	b.step(func() error {
-		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		cmd.Stdout, cmd.Stderr = &out, &said
-		if err := b.lab.Exec(node, cmd); err != nil {
-			return fmt.Errorf("%s: %q: %w: %s", node, args, err, &said)
-		}
-		return nil
-	})
-	return strings.TrimSpace(out.String())
+func (b *script) on(ctx context.Context, node string, args ...string) (out string) {
+	if b.err == nil {
+		out, b.err = outputOn(b.lab, node, exec.CommandContext(ctx, args[0], args[1:]...))
+	}
+	return out
 }
 
 func (b *script) meshctl(ctx context.Context, args ...string) {
@@ -50,4 +44,18 @@ func (b *script) await(ctx context.Context, steps func()) {
 	if b.err == nil {
 		_ = untilEvery(ctx, time.Second/4, func() (bool, error) { b.err = nil; steps(); return b.err == nil, nil }) // b.err says more
 	}
+}
+
+// measureFigures calls the functions that the flag -figures names. all has the names for an empty flag, separated by commas.
+func (b *script) measureFigures(ctx context.Context, all string, measures map[string]func(context.Context)) error {
+	for name := range strings.SplitSeq(cmp.Or(b.figures, all), ",") {
+		if measures[name] == nil {
+			return fmt.Errorf("unknown figures %q: use some of %s", name, all)
+		}
+		measures[name](ctx)
+		if b.err != nil {
+			return fmt.Errorf("%s: %w", name, b.err)
+		}
+	}
+	return nil
 }

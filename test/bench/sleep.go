@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 const (
@@ -26,27 +26,17 @@ const (
 // sleepBench measures services that sleep and scale.
 type sleepBench struct {
 	script
-	table *table
+	table *table.Table
 }
 
-// benchSleep prints a table with the figures, which are separated by commas.
-func benchSleep(ctx context.Context, l *lab.Lab, o netOptions, figures string) error {
-	n, err := newNetBench(ctx, l, o, netModes())
-	if err != nil {
-		return err
-	}
-	b := &sleepBench{script{netBench: n}, newTable(withoutLabels, withLabels)}
-	defer b.table.print(os.Stdout)
-	for name := range strings.SplitSeq(cmp.Or(figures, "wake,step,awake,idle"), ",") {
-		measure := map[string]func(context.Context){"wake": b.wakes, "step": b.loadSteps, "awake": b.awake, "idle": b.idle}[name]
-		if measure == nil {
-			return fmt.Errorf("unknown figures %q: use wake, step, awake or idle", name)
-		}
-		if measure(ctx); b.err != nil {
-			return fmt.Errorf("%s: %w", name, b.err)
-		}
-	}
-	return nil
+// benchSleep prints a table with the chosen figures.
+func benchSleep(ctx context.Context, n *netBench) error {
+	n.modes = netModes()
+	b := &sleepBench{script{netBench: n}, table.New(withoutLabels, withLabels)}
+	defer b.table.Print(os.Stdout, goalOf)
+	return b.measureFigures(ctx, "wake,step,awake,idle", map[string]func(context.Context){
+		"wake": b.wakes, "step": b.loadSteps, "awake": b.awake, "idle": b.idle,
+	})
 }
 
 // note adds the result of a measurement to the table.
@@ -54,7 +44,7 @@ func (b *sleepBench) note(row, column string, measure func() (float64, error)) {
 	b.step(func() error {
 		value, err := measure()
 		if err == nil {
-			b.table.add(row, column, value)
+			b.table.Add(row, column, value)
 		}
 		return err
 	})
@@ -110,8 +100,8 @@ func (b *sleepBench) noteIdle(column string) {
 		for _, role := range []string{"manager", "worker"} {
 			for _, name := range cluster[0].daemons {
 				k, row := daemon{role: role, name: name}, fmt.Sprintf("%d sleeping services, %s: %s's ", sleepers, role, name)
-				b.table.add(row+"memory without files, MiB", column, after[k].anonymous)
-				b.table.add(row+"CPU, % of a core", column, 100*(after[k].cpu-before[k].cpu)/idleTime.Seconds())
+				b.table.Add(row+"memory without files, MiB", column, after[k].anonymous)
+				b.table.Add(row+"CPU, % of a core", column, 100*(after[k].cpu-before[k].cpu)/idleTime.Seconds())
 			}
 		}
 		return err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 // socketCommands are the arguments of docker that benchSocket measures. They run in a directory with a Dockerfile and a file of 16 MiB.
@@ -26,7 +27,7 @@ const (
 
 // benchSocket compares the engine's commands through meshd to the same at the engine's own socket. With a base, the builds take turns,
 // and it fails if this one has worse ratios.
-func benchSocket(ctx context.Context, l *lab.Lab, o netOptions) error {
+func benchSocket(ctx context.Context, b *netBench) error {
 	dir, err := os.MkdirTemp("", "meshd-bench")
 	if err != nil {
 		return err
@@ -37,35 +38,35 @@ func benchSocket(ctx context.Context, l *lab.Lab, o netOptions) error {
 			return err
 		}
 	}
-	clients := []*socketClient{{build: ourName, lab: l, dir: dir}}
-	if o.base != nil {
-		clients = append(clients, &socketClient{build: baseName, lab: o.base, dir: dir})
+	clients := []*socketClient{{build: ourName, lab: b.lab, dir: dir}}
+	if b.base != nil {
+		clients = append(clients, &socketClient{build: baseName, lab: b.base.lab, dir: dir})
 	}
 	for _, c := range clients {
 		if err := c.prepare(ctx); err != nil {
 			return err
 		}
 	}
-	times, builds := newTable("at the engine, ms", "through meshd, ms"), newTable(baseName, ourName)
+	times, builds := table.New("at the engine, ms", "through meshd, ms"), table.New(baseName, ourName)
 	for _, command := range socketCommands {
 		row := socketRow + strings.Fields(command)[0]
-		for range o.rounds {
+		for range b.rounds {
 			for _, c := range clients {
 				direct, through, err := c.compare(ctx, command)
 				if err != nil {
 					return err
 				}
-				builds.add(row, c.build, through/direct)
+				builds.Add(row, c.build, through/direct)
 				if c.build == ourName {
-					times.add(row, times.columns[0], direct)
-					times.add(row, times.columns[1], through)
+					times.Add(row, times.Columns[0], direct)
+					times.Add(row, times.Columns[1], through)
 				}
 			}
 			slices.Reverse(clients)
 		}
 	}
-	times.print(os.Stdout)
-	return builds.compareBuilds(os.Stdout)
+	times.Print(os.Stdout, goalOf)
+	return builds.CompareBuilds(os.Stdout)
 }
 
 // socketClient runs the docker command on the node of a lab.

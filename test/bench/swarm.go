@@ -3,14 +3,12 @@ package main
 import (
 	"context"
 	"errors"
-	"os"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/support/labname"
 )
 
 // swarmPair is two containers on an overlay network of Docker Swarm, on two nodes.
@@ -20,15 +18,15 @@ type swarmPair struct {
 }
 
 // besideSwarm starts a swarmPair. Virtual addresses of Docker Swarm are not measured, because they need IPVS, which not every kernel has.
-// The caller must call end even after an error.
-func besideSwarm(ctx context.Context, o netOptions) (p swarmPair, end func() error, err error) {
-	p.lab, end, err = engineLab(ctx, 2, o)
+func besideSwarm(ctx context.Context, o options) (p swarmPair, err error) {
+	b, err := o.swarmLab(ctx, 2)
 	if err != nil {
-		return p, end, err
+		return p, err
 	}
+	p.lab = b.lab
 	engines, err := enginesOf(ctx, p.lab)
 	if err != nil {
-		return p, end, err
+		return p, err
 	}
 	host := &container.HostConfig{NetworkMode: "theirs"}
 	_, err = engines[0].NetworkCreate(ctx, "theirs", client.NetworkCreateOptions{Driver: "overlay", Scope: "swarm", Attachable: true})
@@ -38,36 +36,7 @@ func besideSwarm(ctx context.Context, o netOptions) (p swarmPair, end func() err
 	if err == nil {
 		p.caller, err = runOn(ctx, p.lab, "node1", host)
 	}
-	return p, end, err
-}
-
-// engineLab creates a lab with a cluster of Docker Swarm, without meshd, and loads the image on each node. The caller must call end even after an error.
-func engineLab(ctx context.Context, nodes int, o netOptions) (l *lab.Lab, end func() error, err error) {
-	name := labname.Of("benchswarm")
-	end = func() error { return labname.Clear(context.WithoutCancel(ctx), name) }
-	if err := end(); err != nil {
-		return nil, end, err
-	}
-	l, err = lab.Up(ctx, lab.Options{Name: name, Nodes: nodes, Managers: 1, EngineSwarm: true, Meshd: o.meshd, Progress: os.Stderr})
-	if err == nil {
-		err = l.Load(ctx, o.image)
-	}
-	return l, end, err
-}
-
-// bothSwarms returns meshd's cluster in l, and a new Docker swarm of the same size. The caller must call end even after an error.
-func bothSwarms(ctx context.Context, l *lab.Lab, o netOptions) (ours, theirs *netBench, end func() error, err error) {
-	if ours, err = newNetBench(ctx, l, o, nil); err != nil {
-		return nil, nil, func() error { return nil }, err
-	}
-	their, end, err := engineLab(ctx, len(ours.address), o)
-	if err == nil {
-		theirs, err = newNetBench(ctx, their, o, nil)
-	}
-	if err == nil {
-		theirs.api, err = their.EngineClient("node1")
-	}
-	return ours, theirs, end, err
+	return p, err
 }
 
 // enginesOf returns clients for the engines of all nodes.

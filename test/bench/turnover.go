@@ -14,14 +14,9 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/table"
 	"github.com/meshd/meshd/test/support/probe"
 )
-
-type turnoverOptions struct {
-	netOptions
-	updates, scaleDowns int
-	traefik             string // path of the program
-}
 
 const (
 	// turnoverTasks is the service's usual number of tasks, and turnoverLeast the number after it is scaled down.
@@ -32,14 +27,15 @@ const (
 
 // benchTurnover counts the calls by host name that fail while a service changes repeatedly, with Traefik on Docker Swarm and with meshd. Both
 // have a proxy on node1, and use their default settings.
-func benchTurnover(ctx context.Context, l *lab.Lab, o turnoverOptions) (err error) {
-	ours, theirs, end, err := bothSwarms(ctx, l, o.netOptions)
-	defer func() { err = errors.Join(err, end()) }()
+func benchTurnover(ctx context.Context, ours *netBench) error {
+	ours.tasks = turnoverTasks
+	theirs, err := ours.swarmLab(ctx, len(ours.address))
 	if err != nil {
 		return err
 	}
-	t := newTable("Traefik on Docker Swarm", "meshd")
-	for _, r := range []*rival{{netBench: theirs, name: t.columns[0], tasks: turnoverTasks}, {netBench: ours, name: t.columns[1], tasks: turnoverTasks}} {
+	t := table.New("Traefik on Docker Swarm", "meshd")
+	for i, b := range []*netBench{theirs, ours} {
+		r := &rival{netBench: b, name: t.Columns[i]}
 		host := r.address["node1"]
 		labels := map[string]string{"mesh.http.host": host, "mesh.http.tls": "off"}
 		if err := errors.Join(r.whole(ctx), r.onNetwork(ctx, "bench")); err != nil {
@@ -49,15 +45,15 @@ func benchTurnover(ctx context.Context, l *lab.Lab, o turnoverOptions) (err erro
 			labels = map[string]string{
 				"traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`" + host + "`)", "traefik.http.services.web.loadbalancer.server.port": strconv.Itoa(webPort),
 			}
-			if err := r.startTraefik(ctx, o.traefik); err != nil {
+			if err := r.startTraefik(ctx, ours.traefik); err != nil {
 				return err
 			}
 		}
-		if err := r.turnover(ctx, t, o, labels); err != nil {
+		if err := r.turnover(ctx, t, labels); err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}
 	}
-	t.print(os.Stdout)
+	t.Print(os.Stdout, goalOf)
 	return nil
 }
 
@@ -83,7 +79,7 @@ func (r *rival) startTraefik(ctx context.Context, program string) error {
 }
 
 // turnover changes the service under calls over all kinds of connections.
-func (r *rival) turnover(ctx context.Context, t *table, o turnoverOptions, labels map[string]string) error {
+func (r *rival) turnover(ctx context.Context, t *table.Table, labels map[string]string) error {
 	spec := r.replicas(web, r.tasks)
 	spec.Labels = labels
 	spec.UpdateConfig = &swarm.UpdateConfig{Parallelism: 2, Monitor: time.Second}
@@ -123,8 +119,8 @@ func (r *rival) turnover(ctx context.Context, t *table, o turnoverOptions, label
 		do          func(context.Context) error
 		begun, done time.Time
 	}{
-		{name: fmt.Sprintf("%d rolling updates", o.updates), times: o.updates, do: r.renew},
-		{name: fmt.Sprintf("%d scale-downs", o.scaleDowns), times: o.scaleDowns, do: r.breathe},
+		{name: fmt.Sprintf("%d rolling updates", r.updates), times: r.updates, do: r.renew},
+		{name: fmt.Sprintf("%d scale-downs", r.scaleDowns), times: r.scaleDowns, do: r.breathe},
 		{name: "a drained node", times: 1, do: r.drain},
 	}
 	for i := range parts {
@@ -147,7 +143,7 @@ func (r *rival) turnover(ctx context.Context, t *table, o turnoverOptions, label
 			if len(calls) == 0 {
 				return fmt.Errorf("%s: no calls over %s", part.name, kinds[i].name)
 			}
-			t.add(fmt.Sprintf("%s: calls lost over %s, %%", part.name, kinds[i].name), r.name, 100*float64(len(lost))/float64(len(calls)))
+			t.Add(fmt.Sprintf("%s: calls lost over %s, %%", part.name, kinds[i].name), r.name, 100*float64(len(lost))/float64(len(calls)))
 		}
 	}
 	return nil

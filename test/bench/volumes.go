@@ -11,52 +11,38 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 // volumeBench moves volumes between two workers, and backs them up to a folder of the manager.
 type volumeBench struct {
 	script
-	table *table
+	table *table.Table
 	// dir is a temporary directory that all nodes see.
 	dir string
 }
 
 const otherWay = "the other way"
 
-func benchVolumes(ctx context.Context, l *lab.Lab, o netOptions, figures string) (err error) {
-	b := &volumeBench{table: newTable(otherWay, ourName)}
-	if b.netBench, err = newNetBench(ctx, l, o, nil); err != nil {
-		return err
-	}
+func benchVolumes(ctx context.Context, n *netBench) (err error) {
+	b := &volumeBench{script: script{netBench: n}, table: table.New(otherWay, ourName)}
 	if b.dir, err = os.MkdirTemp("/var/tmp", "meshd-bench"); err != nil {
 		return err
 	}
 	defer os.RemoveAll(b.dir)
-	for figure := range strings.SplitSeq(cmp.Or(figures, "large,small,pause,backup,recovery"), ",") {
-		switch figure {
-		case "large":
-			b.copies(ctx, fileSet{"large", 4, 512 << 20})
-		case "small":
-			b.copies(ctx, fileSet{"small", 100_000, 4000})
-		case "pause":
-			b.pauses(ctx)
-		case "backup":
-			b.backups(ctx, fileSet{"documents", 2000, 512 << 10})
-		case "recovery":
-			b.recovery(ctx)
-		default:
-			return fmt.Errorf("unknown figure %q", figure)
-		}
-	}
-	b.table.print(os.Stdout)
-	return b.err
+	defer b.table.Print(os.Stdout, goalOf)
+	return b.measureFigures(ctx, "large,small,pause,backup,recovery", map[string]func(context.Context){
+		"large":  func(ctx context.Context) { b.copies(ctx, fileSet{"large", 4, 512 << 20}) },
+		"small":  func(ctx context.Context) { b.copies(ctx, fileSet{"small", 100_000, 4000}) },
+		"backup": func(ctx context.Context) { b.backups(ctx, fileSet{"documents", 2000, 512 << 10}) },
+		"pause":  b.pauses, "recovery": b.recovery,
+	})
 }
 
 func (b *volumeBench) add(row string, other, ours float64) {
 	if b.err == nil {
-		b.table.add(row, otherWay, other)
-		b.table.add(row, ourName, ours)
+		b.table.Add(row, otherWay, other)
+		b.table.Add(row, ourName, ours)
 	}
 }
 

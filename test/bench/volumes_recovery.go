@@ -35,8 +35,8 @@ func (b *volumeBench) recovery(ctx context.Context) {
 	})
 	b.step(func() error {
 		age, err := strconv.ParseFloat(lost, 64)
-		b.table.add("from the start of a restore until PostgreSQL answers, s", ourName, took)
-		b.table.add("writes that it has lost, s", ourName, age)
+		b.table.Add("from the start of a restore until PostgreSQL answers, s", ourName, took)
+		b.table.Add("writes that it has lost, s", ourName, age)
 		return err
 	})
 	b.step(func() error { return b.lab.Start(ctx, home) })

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -13,7 +12,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/support/labname"
+	"github.com/meshd/meshd/test/bench/rig"
 )
 
 const (
@@ -28,18 +27,10 @@ const (
 // inContainers measures from two containers on the same node. A task sends its queries to
 // meshd, and a container on a bridge network of the same engine sends them to Docker's resolver.
 func inContainers(ctx context.Context, o options) (err error) {
-	labName := labname.Of("benchdns")
-	if err := labname.Clear(ctx, labName); err != nil {
-		return err
-	}
-	l, err := lab.Up(ctx, lab.Options{Name: labName, Nodes: 1, Managers: 1, Meshd: o.meshd, Progress: os.Stderr})
-	defer func() {
-		err = errors.Join(err, lab.Down(context.WithoutCancel(ctx), labName, os.Stderr))
-	}()
+	labs := rig.Rig{Image: o.image}
+	defer func() { err = errors.Join(err, labs.Close(ctx)) }()
+	l, err := labs.Up(ctx, rig.Options{Lab: lab.Options{Name: "benchdns", Nodes: 1, Meshd: o.meshd}})
 	if err != nil {
-		return err
-	}
-	if err := l.Load(ctx, o.image); err != nil {
 		return err
 	}
 	nodes, err := l.Ls(ctx)
@@ -101,8 +92,6 @@ func inContainers(ctx context.Context, o options) (err error) {
 	}
 	fmt.Println()
 	fmt.Println("From inside of a container, with " + clients + " clients that wait for each answer:")
-	fmt.Println()
-	head(o)
 	return measure(o, asked, contenders)
 }
 

@@ -10,29 +10,19 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"regexp"
 	"slices"
 	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/procfs"
 
-	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/rig"
+	"github.com/meshd/meshd/test/bench/stats"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
-func main() {
-	if code, ran := lab.Reexec(); ran {
-		os.Exit(code)
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx); err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-		os.Exit(1)
-	}
-}
+func main() { rig.Main(run) }
 
 // options holds the flags of the command.
 type options struct {
@@ -80,17 +70,15 @@ type contender struct {
 	// ask returns the number of answers a second to clients that each wait for their answer. If it is nil, dnsperf
 	// sends as many queries as the resolver answers.
 	ask func(seconds int) (float64, error)
-	// pid is the process of the resolver if its CPU time is to be measured, otherwise 0.
-	pid    int
-	rate   []float64
-	median []float64 // latency in ms at the offered load
-	p99    []float64 // latency in ms at the offered load
-	cost   []float64 // CPU time per answer in µs at full load
+	// pid is the process of the resolver.
+	pid int
 }
 
 // measure measures the contenders alternately, o.rounds times after a round that warms up. It
 // prints a row for each with its ratio to the last one.
 func measure(o options, queries string, contenders []*contender) error {
+	const rate, cost, median, p99 = "answers/s", "CPU for an answer, µs", "median latency, ms", "p99 latency, ms"
+	var t table.Table
 	for round := range o.rounds + 1 {
 		for _, c := range contenders {
 			// First the highest rate, then the latencies at a load that every contender can handle.
@@ -110,24 +98,22 @@ func measure(o options, queries string, contenders []*contender) error {
 			if err != nil {
 				return fmt.Errorf("%s: %w", c.name, err)
 			}
-			cost := float64((after - before).Microseconds()) / full.completed
-			fmt.Fprintf(os.Stderr, "round %d: %s %.0f/s, %.1f µs of CPU each; at %d/s median %.3f ms, p99 %.3f ms\n",
-				round, c.name, full.rate, cost, o.offered, light.median, light.p99)
 			if round > 0 {
-				c.rate, c.cost = append(c.rate, full.rate), append(c.cost, cost)
-				c.median, c.p99 = append(c.median, light.median), append(c.p99, light.p99)
+				t.Add(rate, c.name, full.rate)
+				t.Add(cost, c.name, float64((after-before).Microseconds())/full.completed)
+				t.Add(median, c.name, light.median)
+				t.Add(p99, c.name, light.p99)
 			}
 		}
 	}
-	last := contenders[len(contenders)-1]
+	last := contenders[len(contenders)-1].name
+	table.Head(os.Stdout, "resolver", "answers a second (range)", "ratio", cost, "ratio",
+		fmt.Sprintf("median at %d/s, ms", o.offered), "p99 (range), ms")
 	for _, c := range contenders {
-		cost, cheaper := "-", "-"
-		if c.pid != 0 {
-			cost, cheaper = fmt.Sprintf("%.1f", median(c.cost)), fmt.Sprintf("%.1f", median(ratios(last.cost, c.cost)))
-		}
-		fmt.Printf("| %s | %.0f (%.0f-%.0f) | %.1f | %s | %s | %.2f | %.2f (%.2f-%.2f) |\n", c.name,
-			median(c.rate), slices.Min(c.rate), slices.Max(c.rate), median(ratios(c.rate, last.rate)), cost, cheaper,
-			median(c.median), median(c.p99), slices.Min(c.p99), slices.Max(c.p99))
+		rates, costs := t.Values(rate, c.name), t.Values(cost, c.name)
+		table.Row(os.Stdout, c.name, table.Spread(rates), table.Ratio(rates, t.Values(rate, last)),
+			table.Median(costs), table.Ratio(t.Values(cost, last), costs),
+			table.Median(t.Values(median, c.name)), table.Spread(t.Values(p99, c.name)))
 	}
 	return nil
 }
@@ -139,19 +125,6 @@ func (c *contender) highest(queries string, seconds int) (figures, error) {
 	}
 	rate, err := c.ask(seconds)
 	return figures{rate: rate, completed: rate * float64(seconds)}, err
-}
-
-func ratios(of, to []float64) []float64 {
-	out := make([]float64, len(of))
-	for i := range out {
-		out[i] = of[i] / to[i]
-	}
-	return out
-}
-
-func head(o options) {
-	fmt.Printf("| resolver | answers a second (range) | ratio | CPU for an answer, µs | ratio | median at %d/s, ms | p99 (range), ms |\n", o.offered)
-	fmt.Println("|---|---|---|---|---|---|---|")
 }
 
 // figures are the results of dnsperf.
@@ -185,8 +158,9 @@ func perf(out []byte, err error) (figures, error) {
 		seconds, e := strconv.ParseFloat(string(m[1]), 64)
 		each, err = append(each, 1000*seconds), errors.Join(err, e)
 	}
-	if slices.Sort(each); len(each) > 0 {
-		f.median, f.p99 = each[len(each)/2], each[len(each)*99/100]
+	if len(each) > 0 {
+		slices.Sort(each)
+		f.median, f.p99 = stats.Median(each), stats.Percentile(each, 99)
 	}
 	if good := number(`NOERROR ([0-9]+)`); err == nil && good < f.completed {
 		err = fmt.Errorf("only %.0f of %.0f answers were successful:\n%s", good, f.completed, report)
@@ -196,20 +170,12 @@ func perf(out []byte, err error) (figures, error) {
 
 // cpuTime returns the CPU time of a process, in user space and in the kernel.
 func cpuTime(pid int) (time.Duration, error) {
-	if pid == 0 {
-		return 0, nil
-	}
 	process, err := procfs.NewProc(pid)
 	if err != nil {
 		return 0, err
 	}
 	stat, err := process.Stat()
 	return time.Duration(stat.CPUTime() * float64(time.Second)), err
-}
-
-func median(v []float64) float64 {
-	v = slices.Sorted(slices.Values(v))
-	return v[len(v)/2]
 }
 
 // queries writes the input file of dnsperf.

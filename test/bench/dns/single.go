@@ -98,8 +98,6 @@ func onOneCPU(ctx context.Context, o options) error {
 		}})
 	}
 	fmt.Println("One CPU each, over loopback:")
-	fmt.Println()
-	head(o)
 	return measure(o, asked, contenders)
 }
 

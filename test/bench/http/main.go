@@ -10,25 +10,19 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/dashboard"
+	"github.com/meshd/meshd/test/bench/rig"
+	"github.com/meshd/meshd/test/bench/stats"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx); err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-		os.Exit(1)
-	}
-}
+func main() { rig.Main(run) }
 
 func run(ctx context.Context) error {
 	rounds := flag.Int("rounds", 5, "number of measurements per figure")
@@ -177,10 +171,11 @@ func measure(ctx context.Context, all []*contender, wanted *regexp.Regexp, round
 				}
 			}
 		}
-		fmt.Printf("\n| %s | requests a second (range) | meshd's ratio to it (range) | processor time of a request, µs (range) | meshd's share of it |\n|---|---|---|---|---|\n", f.name)
+		table.Head(os.Stdout, f.name, "requests a second (range)", "meshd's ratio to it (range)",
+			"processor time of a request, µs (range)", "meshd's share of it")
 		for _, c := range all {
-			fmt.Printf("| %s | %s | %s | %s | %.2f |\n", c.name, spread(rate[c.name], "%.0f"), spread(ratios(rate[all[0].name], rate[c.name]), "%.2f"),
-				spread(cost[c.name], "%.1f"), median(ratios(cost[all[0].name], cost[c.name])))
+			table.Row(os.Stdout, c.name, table.Spread(rate[c.name]), table.Spread(stats.Ratios(rate[all[0].name], rate[c.name])),
+				table.Spread(cost[c.name]), table.Ratio(cost[all[0].name], cost[c.name]))
 		}
 	}
 	if !wanted.MatchString("memory") {
@@ -194,7 +189,7 @@ const idleClients, idleCalls = 10_000, 4000
 
 // memory prints the resident memory of each proxy, alone and with idle connections.
 func memory(all []*contender, title string, idle int, addr func(*contender) string) error {
-	fmt.Printf("\n| %s, MB | without connections | with %d idle ones | KiB for each |\n|---|---|---|---|\n", title, idle)
+	table.Head(os.Stdout, title+", MB", "without connections", fmt.Sprintf("with %d idle ones", idle), "KiB for each")
 	for _, c := range all {
 		before, err := c.rss()
 		if err != nil {
@@ -209,7 +204,8 @@ func memory(all []*contender, title string, idle int, addr func(*contender) stri
 		if err != nil {
 			return err
 		}
-		fmt.Printf("| %s | %.0f | %.0f | %.1f |\n", c.name, before, after, (after-before)*1024/float64(idle))
+		each := (after - before) * 1024 / float64(idle)
+		table.Row(os.Stdout, c.name, fmt.Sprintf("%.0f", before), fmt.Sprintf("%.0f", after), fmt.Sprintf("%.1f", each))
 	}
 	return nil
 }
@@ -239,18 +235,4 @@ func hold(addr string, n int) (free func(), err error) {
 		}
 	}
 	return free, nil
-}
-
-func ratios(of, to []float64) []float64 {
-	out := make([]float64, len(of))
-	for i := range out {
-		out[i] = of[i] / to[i]
-	}
-	return out
-}
-
-func median(v []float64) float64 { return slices.Sorted(slices.Values(v))[len(v)/2] }
-
-func spread(v []float64, format string) string {
-	return fmt.Sprintf(format+" ("+format+"-"+format+")", median(v), slices.Min(v), slices.Max(v))
 }

@@ -10,12 +10,10 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"regexp"
 	"slices"
-	"syscall"
 
-	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/bench/rig"
 )
 
 type options struct {
@@ -25,18 +23,7 @@ type options struct {
 	only                           *regexp.Regexp
 }
 
-func main() {
-	if code, ran := lab.Reexec(); ran {
-		os.Exit(code)
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	err := run(ctx)
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "operations:", err)
-		os.Exit(1)
-	}
-}
+func main() { rig.Main(run) }
 
 func run(ctx context.Context) (err error) {
 	var o options
@@ -60,14 +47,10 @@ func run(ctx context.Context) (err error) {
 	if o.base != "" {
 		systems = append(systems, &system{name: base, programs: o.base})
 	}
-	defer func() {
-		for _, s := range systems {
-			err = errors.Join(err, s.down(context.WithoutCancel(ctx)))
-		}
-		err = errors.Join(err, os.RemoveAll(dir))
-	}()
+	labs := rig.Rig{Image: o.image}
+	defer func() { err = errors.Join(err, labs.Close(ctx), os.RemoveAll(dir)) }()
 	for _, s := range systems {
-		if err := s.up(ctx, o, dir); err != nil {
+		if err := s.up(ctx, &labs); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 	}

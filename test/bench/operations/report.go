@@ -6,16 +6,18 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"time"
+
+	"github.com/meshd/meshd/test/bench/stats"
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 const (
-	// noise is the factor by which equal figures may differ.
+	// noise is the factor by which equal figures of the two sizes may differ. Their rounds are not paired, so no t-test applies.
 	noise = 1.6
-	// negligible is the time below which growth does not count.
-	negligible = 20 * time.Millisecond
+	// negligible is the time in milliseconds below which growth does not count.
+	negligible = 20
 )
 
 // operation is a row of the report.
@@ -28,83 +30,65 @@ type operation struct {
 	grows bool
 }
 
-type figure struct {
-	operation, system string
-	size              int
-}
-
 // report collects measurements. The zero value is ready for use.
 type report struct {
 	operations map[string]operation
-	times      map[figure][]time.Duration
+	times      table.Table // in milliseconds
 }
+
+func column(system string, size int) string { return fmt.Sprintf("%s, size %d", system, size) }
 
 func (r *report) add(op operation, system string, size int, took time.Duration) {
-	fmt.Fprintf(os.Stderr, "%s, size %d: %s: %v\n", op.name, size, system, took.Round(time.Millisecond))
-	if r.times == nil {
-		r.operations, r.times = map[string]operation{}, map[figure][]time.Duration{}
+	if r.operations == nil {
+		r.operations = map[string]operation{}
 	}
-	f := figure{op.name, system, size}
-	r.operations[op.name], r.times[f] = op, append(r.times[f], took)
+	r.operations[op.name] = op
+	r.times.Add(op.name, column(system, size), took.Seconds()*1000)
 }
 
-// median returns zero if there is no measurement.
-func (r *report) median(f figure) time.Duration {
-	if all := slices.Sorted(slices.Values(r.times[f])); len(all) > 0 {
-		return all[len(all)/2]
-	}
-	return 0
-}
-
-// row has the medians of an operation. Those of other systems are at the largest size that was measured.
+// row has the rounds of an operation. The systems are compared at the largest size that was measured.
 type row struct {
 	operation
-	usual, large, peer, base time.Duration
+	usual, large     []float64
+	ours, peer, base []float64
 }
 
-func (r row) ratioTo(other time.Duration) float64 {
-	if other == 0 {
-		return 0
+func (r *report) row(op operation) row {
+	rounds := func(name, system string, size int) []float64 { return r.times.Values(name, column(system, size)) }
+	size := large
+	if rounds(op.name, ours, large) == nil {
+		size = usual
 	}
-	return float64(cmp.Or(r.large, r.usual)) / float64(other)
+	return row{
+		operation: op, usual: rounds(op.name, ours, usual), large: rounds(op.name, ours, large),
+		ours: rounds(op.name, ours, size), peer: rounds(op.peer, peer, size), base: rounds(op.name, base, size),
+	}
 }
 
-func (r row) outgrowsInput() bool {
-	allowed := noise
+// checkGrowth returns an error if the operation grows faster than its input.
+func (r row) checkGrowth() error {
+	from, to, allowed := stats.Median(r.usual), stats.Median(r.large), noise
 	if r.grows {
 		allowed *= large / usual
 	}
-	return r.usual > 0 && r.large > negligible && float64(r.large) > allowed*float64(r.usual)
+	if from > 0 && to > negligible && to > allowed*from {
+		return fmt.Errorf("%s grows faster than its input: from %.0f ms to %.0f", r.name, from, to)
+	}
+	return nil
 }
 
 // print writes the worst ratios first. It returns an error for each operation that grows faster than its input.
 func (r *report) print(w io.Writer) (err error) {
 	var rows []row
 	for _, name := range slices.Sorted(maps.Keys(r.operations)) {
-		next := row{operation: r.operations[name], usual: r.median(figure{name, ours, usual}), large: r.median(figure{name, ours, large})}
-		size := usual
-		if next.large > 0 {
-			size = large
-		}
-		next.peer, next.base = r.median(figure{next.operation.peer, peer, size}), r.median(figure{name, base, size})
-		rows = append(rows, next)
+		rows = append(rows, r.row(r.operations[name]))
 	}
-	slices.SortStableFunc(rows, func(a, b row) int { return cmp.Compare(b.ratioTo(b.peer), a.ratioTo(a.peer)) })
-	fmt.Fprint(w, "| | usual, ms | large, ms | peer, ms | ratio | goal | ratio to the base |\n|---|---|---|---|---|---|---|\n")
-	ms := func(d time.Duration) string { return cell("%.0f", d.Seconds()*1000) }
+	slices.SortStableFunc(rows, func(a, b row) int { return cmp.Compare(stats.Ratio(b.ours, b.peer), stats.Ratio(a.ours, a.peer)) })
+	table.Head(w, "", "usual, ms", "large, ms", "peer, ms", "ratio", "goal", "ratio to the base")
 	for _, x := range rows {
-		fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s | %s |\n", x.name, ms(x.usual), ms(x.large), ms(x.peer),
-			cell("%.2f", x.ratioTo(x.peer)), cell("%g", x.goal), cell("%.2f", x.ratioTo(x.base)))
-		if x.outgrowsInput() {
-			err = errors.Join(err, fmt.Errorf("%s grows faster than its input: from %s ms to %s", x.name, ms(x.usual), ms(x.large)))
-		}
+		table.Row(w, x.name, table.Median(x.usual), table.Median(x.large), table.Median(x.peer),
+			table.Ratio(x.ours, x.peer), table.Goal(x.goal), table.Ratio(x.ours, x.base))
+		err = errors.Join(err, x.checkGrowth())
 	}
 	return err
-}
-
-func cell(format string, value float64) string {
-	if value == 0 {
-		return ""
-	}
-	return fmt.Sprintf(format, value)
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/test/bench/stats"
 )
 
 const (
@@ -50,12 +52,8 @@ func (p *probe) state() probeState {
 	defer p.mu.Unlock()
 	out := probeState{Service: p.service, Heard: len(p.heard)}
 	if len(p.heard) > 0 {
-		took := make([]time.Duration, 0, len(p.heard))
-		for _, d := range p.heard {
-			took = append(took, d)
-		}
-		slices.Sort(took)
-		out.Most, out.Last = took[(len(took)-1)*99/100], took[len(took)-1]
+		took := slices.Sorted(maps.Values(p.heard))
+		out.Most, out.Last = stats.Percentile(took, 99), took[len(took)-1]
 	}
 	return out
 }
@@ -148,6 +146,6 @@ func exact(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
 
 // spread returns the median and the range of some trials.
 func spread(trials []time.Duration) string {
-	sorted := slices.Sorted(slices.Values(trials))
-	return fmt.Sprintf("%s (%s to %s in %d trials)", exact(sorted[len(sorted)/2]), exact(sorted[0]), exact(sorted[len(sorted)-1]), len(sorted))
+	median, least, most := stats.Median(trials), slices.Min(trials), slices.Max(trials)
+	return fmt.Sprintf("%s (%s to %s in %d trials)", exact(median), exact(least), exact(most), len(trials))
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/internal/tick"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/test/bench/stats"
 )
 
 const (
@@ -63,7 +64,7 @@ func (p *ruleProbe) state() ruleState {
 	defer p.mu.Unlock()
 	out := ruleState{Trial: p.trial, Heard: len(p.heard)}
 	if at := slices.SortedFunc(maps.Values(p.heard), time.Time.Compare); len(at) > 0 {
-		out.Most, out.Last = at[(len(at)-1)*99/100], at[len(at)-1]
+		out.Most, out.Last = stats.Percentile(at, 99), at[len(at)-1]
 	}
 	return out
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/test/bench/table"
 )
 
 // scenario is one run of all measurements.
@@ -42,7 +44,7 @@ func (s *scenario) run(ctx context.Context) (err error) {
 		defer func() { err = errors.Join(err, os.RemoveAll(s.dir)) }()
 	}
 	defer s.end()
-	t := newTable(s.out, fmt.Sprintf("%d nodes, %d tasks", s.nodes, s.tasks()))
+	table.Head(s.out, fmt.Sprintf("%d nodes, %d tasks", s.nodes, s.tasks()), "", "CPU of all managers, s")
 	for _, step := range []struct {
 		name string
 		do   func(context.Context) (string, error)
@@ -76,7 +78,7 @@ func (s *scenario) run(ctx context.Context) (err error) {
 		if figure == "" {
 			figure = seconds(time.Since(began))
 		}
-		t.row(step.name, figure, fmt.Sprintf("%.1f", (s.cpu()+s.ended-used).Seconds()))
+		table.Row(s.out, step.name, figure, fmt.Sprintf("%.1f", (s.cpu()+s.ended-used).Seconds()))
 	}
 	return nil
 }
@@ -114,16 +116,4 @@ func (s *scenario) end() {
 			m.kill()
 		}
 	}
-}
-
-// table prints each row as soon as it is known.
-type table struct{ w io.Writer }
-
-func newTable(w io.Writer, head string) table {
-	fmt.Fprintf(w, "| %s | | CPU of all managers, s |\n|---|---|---|\n", head)
-	return table{w}
-}
-
-func (t table) row(what, figure, cpu string) {
-	fmt.Fprintf(t.w, "| %s | %s | %s |\n", what, figure, cpu)
 }

@@ -1,4 +1,4 @@
-package main
+package table
 
 import (
 	"fmt"
@@ -10,8 +10,8 @@ import (
 
 // noisyRun returns eight rounds of 30 figures. The machine's speed varies by half between rounds, and each value by the given
 // share. The builds differ only in one row, by factor.
-func noisyRun(r *rand.Rand, noise float64, row string, factor float64) *table {
-	t := newTable(baseName, ourName)
+func noisyRun(r *rand.Rand, noise float64, row string, factor float64) *Table {
+	t := &Table{values: map[cell][]float64{}}
 	for i := range 30 {
 		var base, ours []float64
 		for range 8 {
@@ -44,7 +44,7 @@ func TestVerdict(t *testing.T) {
 		const runs = 40
 		r, wrong := rand.New(rand.NewPCG(1, 2)), 0
 		for range runs {
-			if err := noisyRun(r, c.noise, c.row, c.factor).compareBuilds(io.Discard); (err != nil) != c.fails {
+			if err := noisyRun(r, c.noise, c.row, c.factor).CompareBuilds(io.Discard); (err != nil) != c.fails {
 				wrong++
 			}
 		}
@@ -56,24 +56,16 @@ func TestVerdict(t *testing.T) {
 
 func TestVerdictWithZeros(t *testing.T) {
 	for fails, lost := range map[bool][]float64{false: {0, 0, 0}, true: {0.1, 2, 0.5}} {
-		table := newTable(baseName, ourName)
+		table := &Table{values: map[cell][]float64{}}
 		table.setBuilds("calls lost, %", []float64{0, 0, 0}, lost)
-		if err := table.compareBuilds(io.Discard); (err != nil) != fails {
+		if err := table.CompareBuilds(io.Discard); (err != nil) != fails {
 			t.Errorf("%v: error %v, want one: %v", lost, err, fails)
 		}
 	}
 }
 
-func TestStudentT(t *testing.T) {
-	for _, c := range []struct{ degrees, p, want float64 }{{2, 0.05, 2.920}, {4, 0.001, 7.173}, {9, 0.005, 3.250}} {
-		if got := studentT(c.degrees, c.p); math.Abs(got/c.want-1) > 0.01 {
-			t.Errorf("%+v: got %.3f", c, got)
-		}
-	}
-}
-
 // setBuilds adds a row with all rounds of both builds.
-func (t *table) setBuilds(row string, base, ours []float64) {
-	t.rows = append(t.rows, row)
-	t.values[row] = map[string][]float64{baseName: base, ourName: ours}
+func (t *Table) setBuilds(row string, base, ours []float64) {
+	t.Rows = append(t.Rows, row)
+	t.values[cell{row, Base}], t.values[cell{row, Ours}] = base, ours
 }
