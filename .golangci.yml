@@ -58,9 +58,6 @@ linters:
     # Closing and removing on the way out, and printing: nobody could do anything about the error.
     presets: [std-error-handling]
     rules:
-      # Unlike those of net/http, this Transport shares one dial among its requests, and this Server takes single connections.
-      - text: 'SA1019: .*http2\.'
-        linters: [staticcheck]
       # All parts of the daemon open through one generic interface, which unparam does not see.
       - path: ^meshd/[a-z]+\.go$
         linters: [unparam]
@@ -72,9 +69,6 @@ linters:
       - path: (_test\.go$|^test/|test/[a-z]*\.go$)
         linters: [forbidigo]
         text: time\.Sleep
-      # It has moved into net/http; the connections between nodes have yet to follow.
-      - linters: [staticcheck]
-        text: 'SA1019: .*golang.org/x/net/http2'
       - path: (^cmd/|main(_test)?\.go$|_test\.go$)
         linters: [forbidigo]
         text: os\.Exit
