@@ -180,7 +180,7 @@ func TestStableValues(t *testing.T) {
 	d, err := openDisk(Config{Dir: t.TempDir(), Logger: discard()}, newRaftLogger(discard()), nil)
 	noError(t, err)
 	defer d.Close()
-	s := &stableStore{StableStore: below, disk: d}
+	s := &stableStore{values: below, disk: d}
 	noError(t, s.SetUint64([]byte("CurrentTerm"), 7))
 	if v, err := s.GetUint64([]byte("CurrentTerm")); err != nil || v != 7 {
 		t.Errorf("read %d, %v", v, err)

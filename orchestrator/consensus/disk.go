@@ -12,9 +12,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	boltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
-	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/certs"
 )
@@ -110,11 +107,11 @@ func (d *disk) openLog(cfg Config) error {
 	if err := checkMeta(d.path); err != nil {
 		return err
 	}
-	var bolt *boltdb.BoltStore
 	err := recoverPanics(func() (err error) {
-		if err = readPages(d.path); err == nil {
-			bolt, err = openBolt(d.path)
+		if err := readPages(d.path); err != nil {
+			return err
 		}
+		d.file, err = openLogStore(d.path)
 		return err
 	})
 	if errors.Is(err, errUnreadable) {
@@ -123,8 +120,7 @@ func (d *disk) openLog(cfg Config) error {
 	if err != nil {
 		return fmt.Errorf("consensus: open %s: %w", d.path, err)
 	}
-	d.file = &logStore{path: d.path, bolt: bolt}
-	d.stable = &stableStore{StableStore: d.file, disk: d}
+	d.stable = &stableStore{values: d.file, disk: d}
 	sealed := &sealedLogs{LogStore: d.file, disk: d}
 	if cfg.wrapLogs != nil {
 		sealed.LogStore = cfg.wrapLogs(d.file)
@@ -159,30 +155,6 @@ func (d *disk) write(fn func() error) error {
 	}
 	defer d.keepReserve()
 	return fn()
-}
-
-func openBolt(path string) (*boltdb.BoltStore, error) {
-	var file *os.File
-	defer func() {
-		if p := recover(); p != nil {
-			// bbolt does not unlock a damaged file, so the next attempt to open it would time out
-			if file != nil {
-				_ = unix.Flock(int(file.Fd()), unix.LOCK_UN)
-			}
-			panic(p) // handled by recoverPanics
-		}
-	}()
-	return boltdb.New(boltdb.Options{
-		Path: path,
-		BoltOptions: &bbolt.Options{
-			Timeout: lockTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
-			OpenFile: func(name string, flag int, mode os.FileMode) (f *os.File, err error) {
-				file, err = os.OpenFile(name, flag, mode)
-				return file, err
-			},
-		},
-		MsgpackUseNewTimeFormat: true,
-	})
 }
 
 // sealedLogs encrypts the data and extensions of entries. Index, term and type stay readable for

@@ -94,7 +94,7 @@ func TestLearnerConfirmsNoLeader(t *testing.T) {
 
 // failingSets fails to store one key.
 type failingSets struct {
-	raft.StableStore
+	valueStore
 	key string
 }
 
@@ -102,7 +102,7 @@ func (s failingSets) Set(key, value []byte) error {
 	if string(key) == s.key {
 		return errors.New("power cut")
 	}
-	return s.StableStore.Set(key, value)
+	return s.valueStore.Set(key, value)
 }
 
 // Raft grants a vote without comparing logs if it finds the term and the candidate stored.
@@ -115,7 +115,7 @@ func TestInterruptedVoteIsNoVoteForThePreviousCandidate(t *testing.T) {
 	}
 	for _, key := range []string{keyVoteTerm, keyCandidate} {
 		noError(t, vote(d.stable, 1, "previous"))
-		if vote(&stableStore{StableStore: failingSets{d.file, key}, disk: d}, 2, "next") == nil {
+		if vote(&stableStore{values: failingSets{d.file, key}, disk: d}, 2, "next") == nil {
 			t.Fatal("the vote was not interrupted")
 		}
 		if term, err := d.stable.GetUint64([]byte(keyVoteTerm)); term != 1 {

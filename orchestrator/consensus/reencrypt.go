@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
-	boltdb "github.com/hashicorp/raft-boltdb/v2"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/internal/durable"
@@ -85,7 +84,7 @@ func (d *disk) checkSpace() error {
 // old file is not copied.
 func (d *disk) reencryptLog(ctx context.Context) error {
 	path := d.path + newLogSuffix
-	next, err := openBolt(path)
+	next, err := openLogStore(path)
 	if err != nil {
 		return err
 	}
@@ -104,7 +103,7 @@ func (d *disk) reencryptLog(ctx context.Context) error {
 
 // copyLog copies entries until only a few are missing. It returns the index up to which both
 // files are equal.
-func (d *disk) copyLog(ctx context.Context, next *boltdb.BoltStore) (copied uint64, err error) {
+func (d *disk) copyLog(ctx context.Context, next *logStore) (copied uint64, err error) {
 	d.resetUnchanged()
 	for {
 		if err := ctx.Err(); err != nil {
@@ -149,7 +148,7 @@ func previousIndex(i uint64) uint64 { return max(i, 1) - 1 }
 
 // copyEntries copies entries from first to last, or fewer if they are large. It returns the index
 // of the last copied entry.
-func (d *disk) copyEntries(next *boltdb.BoltStore, first, last uint64) (copied uint64, err error) {
+func (d *disk) copyEntries(next *logStore, first, last uint64) (copied uint64, err error) {
 	log := &sealedLogs{LogStore: d.file, disk: d}
 	var logs []*raft.Log
 	for i, size := first, 0; i <= last && size < copyBytes; i++ {
@@ -172,7 +171,7 @@ func (d *disk) copyEntries(next *boltdb.BoltStore, first, last uint64) (copied u
 
 // replaceLog copies the remaining changes to next and replaces the log with it. The caller holds
 // d.writes.
-func (d *disk) replaceLog(next *boltdb.BoltStore, copied uint64) error {
+func (d *disk) replaceLog(next *logStore, copied uint64) error {
 	first, err := d.file.FirstIndex()
 	if err != nil {
 		return err
@@ -193,7 +192,7 @@ func (d *disk) replaceLog(next *boltdb.BoltStore, copied uint64) error {
 		return err
 	}
 	d.onStep("log copied")
-	if err := d.file.replace(next, d.path+newLogSuffix); err != nil {
+	if err := d.file.replace(next); err != nil {
 		return err
 	}
 	d.unsynced = true
@@ -202,7 +201,7 @@ func (d *disk) replaceLog(next *boltdb.BoltStore, copied uint64) error {
 }
 
 // trim deletes entries from the copy that raft has deleted from the log since they were copied.
-func trim(next *boltdb.BoltStore, first, last uint64) error {
+func trim(next *logStore, first, last uint64) error {
 	begin, err := next.FirstIndex()
 	if err == nil && begin < first {
 		err = next.DeleteRange(begin, first-1)
@@ -227,12 +226,12 @@ func trim(next *boltdb.BoltStore, first, last uint64) error {
 }
 
 // copyStable copies those of raft's values that next does not have yet.
-func (d *disk) copyStable(next *boltdb.BoltStore) error {
-	copies := &stableStore{StableStore: next, disk: d}
+func (d *disk) copyStable(next *logStore) error {
+	copies := &stableStore{values: next, disk: d}
 	for _, name := range stableKeys() {
 		key := []byte(name)
 		value, err := d.stable.Get(key)
-		if errors.Is(err, boltdb.ErrKeyNotFound) {
+		if errors.Is(err, errNoValue) {
 			continue
 		}
 		if err != nil {

@@ -140,7 +140,7 @@ func TestOldKeyIsUselessAfterReencrypt(t *testing.T) {
 	old, err := certs.OpenVault(dir, nil, false)
 	noError(t, err)
 	log := &sealedLogs{disk: &disk{aead: old.AEAD()}}
-	log.LogStore, err = openBolt(filepath.Join(dir, logFile))
+	log.LogStore, err = openLogStore(filepath.Join(dir, logFile))
 	noError(t, err)
 	defer log.LogStore.(interface{ Close() error }).Close()
 	last, err := log.LastIndex()

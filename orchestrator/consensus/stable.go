@@ -6,17 +6,21 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hashicorp/raft"
-	boltdb "github.com/hashicorp/raft-boltdb/v2"
-
 	"github.com/meshd/meshd/certs"
 )
+
+// valueStore is the part of the log file that has raft's term and vote.
+type valueStore interface {
+	// Get returns errNoValue if the key was never set.
+	Get(key []byte) ([]byte, error)
+	Set(key, value []byte) error
+}
 
 // stableStore stores raft's term and vote. They are encrypted like log entries, because bbolt
 // does not detect changed bits, and a manager with a wrong vote could vote twice.
 type stableStore struct {
-	raft.StableStore
-	disk *disk
+	values valueStore
+	disk   *disk
 	// voteTerm is the term of a vote whose candidate raft has yet to set.
 	voteTerm []byte
 }
@@ -27,7 +31,7 @@ const keyTerm, keyVoteTerm, keyCandidate = "CurrentTerm", "LastVoteTerm", "LastV
 func stableKeys() []string { return []string{keyTerm, keyVoteTerm, keyCandidate} }
 
 // sealStable encrypts and stores a value.
-func sealStable(aead cipher.AEAD, to raft.StableStore, key, value []byte) error {
+func sealStable(aead cipher.AEAD, to valueStore, key, value []byte) error {
 	sealed, err := certs.Seal(aead, value, stableAAD(key))
 	if err != nil {
 		return err
@@ -39,9 +43,9 @@ func stableAAD(key []byte) []byte { return append([]byte("meshd stable value 1 "
 
 // Get implements raft.StableStore.
 func (s *stableStore) Get(key []byte) ([]byte, error) {
-	sealed, err := s.StableStore.Get(key)
+	sealed, err := s.values.Get(key)
 	if err != nil || len(sealed) == 0 {
-		return nil, err // raft recognizes the store's own "not found" error
+		return nil, err // not wrapped, because raft compares the text of errNoValue
 	}
 	value, err := certs.Unseal(s.disk.aead, sealed, stableAAD(key))
 	if err != nil {
@@ -68,7 +72,7 @@ func (s *stableStore) Set(key, value []byte) error {
 }
 
 func (s *stableStore) store(key, value []byte) error {
-	return s.disk.insist(func() error { return sealStable(s.disk.aead, s.StableStore, key, value) })
+	return s.disk.insist(func() error { return sealStable(s.disk.aead, s.values, key, value) })
 }
 
 // GetUint64 implements raft.StableStore.
@@ -96,7 +100,7 @@ func (s *stableStore) SetUint64(key []byte, value uint64) error {
 // check reads all values that raft needs.
 func (s *stableStore) check() error {
 	for _, key := range stableKeys() {
-		if _, err := s.Get([]byte(key)); err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
+		if _, err := s.Get([]byte(key)); err != nil && !errors.Is(err, errNoValue) {
 			return err
 		}
 	}

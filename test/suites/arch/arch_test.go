@@ -107,7 +107,7 @@ func libraryRules() []libraryRule {
 			"pins, maps and programs have one owner each"},
 		{"golang.zx2c4.com/wireguard", []string{"overlay/wireguard"}, "other packages need not know whether WireGuard runs in the kernel or in a process"},
 		{"github.com/hashicorp/raft", []string{"orchestrator/consensus"}, "other packages use a Proposer"},
-		{"github.com/hashicorp/raft-boltdb", []string{"orchestrator/consensus"}, "only consensus depends on the log's format on disk"},
+		{"go.etcd.io/bbolt", []string{"orchestrator/consensus"}, "only consensus depends on the log's format on disk"},
 		{"github.com/hashicorp/memberlist", []string{"overlay/gossip"}, "its callbacks run under its locks, which only one package should have to handle"},
 		{
 			"github.com/miekg/dns", []string{"dns", "meshd/features/web/certificates", "test/programs/sample", "test/suites/docs/internet"},
@@ -182,7 +182,7 @@ func TestRules(t *testing.T) {
 		{file{folder: "meshd", imports: []string{module + "/meshd/features/floating"}}, 0, 0},
 		{file{folder: "overlay", imports: []string{"github.com/vishvananda/netlink/nl"}}, 0, 1},
 		{file{folder: "overlay", test: true, imports: []string{"github.com/vishvananda/netlink"}}, 0, 0},
-		{file{folder: "meshd", imports: []string{"github.com/hashicorp/raft-boltdb/v2"}}, 0, 1},
+		{file{folder: "meshd", imports: []string{"go.etcd.io/bbolt"}}, 0, 1},
 	} {
 		if got := folderProblems(c.f); len(got) != c.folders {
 			t.Errorf("%+v: folder rules: %q", c.f, got)
