@@ -40,9 +40,6 @@ const (
 	crcSize           = 5
 	// streamHeader is the type of an encrypted message and its length.
 	streamHeader = 5
-	// versions is the number of protocol versions that each node announces. Memberlist indexes them without
-	// checking their number.
-	versions = 6
 	// minState is a lower bound on the encoded size of a node's state, in bytes.
 	minState = 16
 	// maxNodeMessage is the longest message about one node in bytes. Nodes send about 120. Memberlist stores
@@ -58,9 +55,9 @@ var (
 // checker filters the messages that memberlist receives. Memberlist decrypts them a second time, which is cheap and leaves its wire
 // format unchanged.
 //
-// Members have a key, but may be broken or compromised. Memberlist would allocate memory according to the
-// lengths in their messages, decompress without a limit, and panic on a state without versions. Nodes send
-// no compressed messages, and user messages only as packets, so all others are rejected.
+// Members have a key, but may be broken or compromised. Memberlist would allocate tens of megabytes for the
+// lengths that a short message announces, or to decompress it. Nodes send no compressed messages, and user
+// messages only as packets, so all others are rejected.
 type checker struct {
 	ring *memberlist.Keyring
 
@@ -248,7 +245,7 @@ func checkState(p []byte) error {
 		if err := dec.Decode(&node); err != nil {
 			return err
 		}
-		if len(node.Vsn) != versions || dec.NumBytesRead()-start > maxNodeMessage {
+		if dec.NumBytesRead()-start > maxNodeMessage {
 			return errMessage
 		}
 	}
