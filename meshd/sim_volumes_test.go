@@ -174,10 +174,10 @@ func TestTaskPrefersItsVolume(t *testing.T) {
 		"label": func(c dataCluster) {
 			c.create("db", func(s *swarm.ServiceSpec) { s.Labels = map[string]string{label.Volume: volumes.Anywhere} })
 		},
-		"old cluster that is held": func(c dataCluster) {
+		"label of the cluster": func(c dataCluster) {
 			c.change(func(tx *store.Tx) {
 				next := *tx.Cluster()
-				next.PinsVolumes, next.Level, next.Spec.Labels = false, store.Floor, map[string]string{label.HoldLevel: "test"}
+				next.Spec.Labels = map[string]string{label.Volume: volumes.Anywhere}
 				tx.Update(&next)
 			})
 			c.create("db", func(s *swarm.ServiceSpec) { // the old task has the port until it has stopped

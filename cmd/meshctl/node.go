@@ -79,8 +79,8 @@ func nodeUpgrade(dockerCLI command.Cli) *cobra.Command {
 			"Before it changes anything, it logs in to each node. It tries the [USER@]HOST in the node's label mesh.ssh, the node's\n" +
 			"address and its host name. With an ssh:// context, it also tries the address through that manager.\n\n" + sshHelp + "\n\n" +
 			"It then checks the cluster against the release of this meshctl. It refuses if a node runs a meshd from before the previous\n" +
-			"release, if the level is below that release's, or if MESHD_FLAGS has a flag that no longer exists. It also stops if a\n" +
-			"changed default affects the cluster, unless you add --force. Each finding says what to do.\n\n" +
+			"release, or if the level is below that release's. It also stops if a changed default affects the cluster, unless you add\n" +
+			"--force. Each finding says what to do.\n\n" +
 			"The level of the swarm is held until all nodes are upgraded, so that they can go back. See \"meshctl swarm level --help\".",
 		RunE: func(cmd *cobra.Command, refs []string) error {
 			return nodes.Upgrade(cmd.Context(), dockerCLI, refs, o)

@@ -11,7 +11,7 @@ import (
 )
 
 // next is the release that main is on its way to. CHANGELOG.md lists the earlier ones.
-const next = "0.8.0"
+const next = "0.9.0"
 
 // Info says which source a program was built from. Commit and Time are empty if it was built outside of a repository.
 type Info struct {

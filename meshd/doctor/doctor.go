@@ -72,7 +72,6 @@ type Report struct {
 	Ways     []Connection
 	// GossipPort is the port that Ways were tested with.
 	GossipPort uint16 `json:",omitempty"`
-	Release07
 	// Open is the number of working connections that Trim removed, and Shut the number of others that it removed.
 	Open, Shut int `json:",omitempty"`
 	// Error is the reason why the node sent no report. All other fields are empty then.

@@ -161,7 +161,7 @@ func Open(cfg Config) (*Manager, error) {
 	})
 	mgr.hub.Register(mgr.server)
 	mgr.server.Handle(credentials.Path, cfg.Credentials.Handler(mgr.store), certs.RoleManager, certs.RoleWorker)
-	admission.Locator{Store: mgr.store, Identify: cfg.Client.IdentifyNode, MappedPort: cfg.MappedPort}.Register(mgr.server)
+	admission.Locator{Identify: cfg.Client.IdentifyNode, MappedPort: cfg.MappedPort}.Register(mgr.server)
 	portcheck.Register(mgr.server, mgr.store)
 	linkwatch.Register(mgr.server, mgr.store, mgr.hub)
 	mgr.server.Handle(protocol.PathServers, volumes.Servers(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)

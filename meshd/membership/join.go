@@ -87,7 +87,7 @@ func (m *Membership) Join(ctx context.Context, r swarm.JoinRequest) error {
 		m.cfg.Firewall.Leave()
 		return fmt.Errorf("save the node's certificate: %w", err)
 	}
-	rec.Unreached = in.Encrypts && m.cfg.ReachesPeer != nil
+	rec.Unreached = m.cfg.ReachesPeer != nil
 	return m.startJoined(ctx, rec, k, in, via)
 }
 
@@ -154,7 +154,7 @@ func (m *Membership) openJoined(
 	if err := checkManagers(ctx, k, rec.Managers, via); err != nil {
 		return nil, err
 	}
-	if in.Encrypts && (in.From != rec.DataAddr || len(rec.Foreign()) > 0) {
+	if in.From != rec.DataAddr || len(rec.Foreign()) > 0 {
 		located, from, err := node.Locate(ctx, rec, k, via)
 		if err != nil {
 			return nil, err

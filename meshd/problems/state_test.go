@@ -205,8 +205,8 @@ func ofRelease(n *store.Node, version, capability string) *store.Node {
 
 func TestNodeTooOld(t *testing.T) {
 	withRig(t, func(r *rig) {
-		r.save(ofRelease(aNode("n1", "worker", "ready"), "0.7.0", "4"))
-		r.after(time.Minute, "warning node_unencrypted|n1 is not encrypted")
+		r.save(ofRelease(aNode("n1", "worker", "ready"), "0.8.0", "5"))
+		r.after(time.Minute)
 		for _, state := range []swarm.NodeState{"ready", "unknown", "down"} {
 			r.save(ofRelease(aNode("n1", "worker", state), "0.1.0~dev", "4"))
 			r.after(time.Minute, "error node_too_old|n1 is refused|(0.1.0~dev)|keep running|upgrade meshd on it, and reboot it")
@@ -222,7 +222,7 @@ func TestNodeTooOld(t *testing.T) {
 func TestRollingUpgradeIsNoAlarm(t *testing.T) {
 	for reason, labels := range map[string][]string{"level_blocked": nil, "upgrade_unfinished": {label.HoldLevel + "=upgrade"}} {
 		withRig(t, func(r *rig) {
-			previous := func(id string) *store.Node { return ofRelease(aNode(id, "manager", "ready"), "0.7.0", "4") }
+			previous := func(id string) *store.Node { return ofRelease(aNode(id, "manager", "ready"), "0.8.0", "5") }
 			r.save(with(aCluster(labels...), func(c *store.Cluster) { c.Level = store.Floor }))
 			r.save(aNode("n1", "manager", "ready"), previous("n2"), previous("n3"))
 			r.after(20 * time.Minute)

@@ -97,6 +97,6 @@ var (
 	RollBackStack = endpoint.Post[RollbackRequest, Rollback]("/mesh/stacks/*/rollback", access.Operate, endpoint.Manager)
 	// GetOrigin returns where a stack comes from, as long as it has a service or a volume.
 	GetOrigin = endpoint.Get[Origin]("/mesh/stacks/*/origin", access.Deploy, endpoint.Manager)
-	// SetOrigin records where a stack comes from. Below level 5, it does nothing.
+	// SetOrigin records where a stack comes from.
 	SetOrigin = endpoint.Post[Origin, Origin]("/mesh/stacks/*/origin", access.Deploy, endpoint.Manager)
 )

@@ -69,7 +69,7 @@ func AdviceForTasks(rules []string) string {
 // Advice says what to do about the rules of Differing.
 func (all UserChains) Advice() string {
 	if slices.ContainsFunc(all, func(c userchain.Chain) bool { return !c.Called }) {
-		return upgradeForUserChain + "start meshd without --keep-firewall and --bypass-firewall, or move the rules to INPUT"
+		return "start meshd without --keep-firewall and --bypass-firewall, or move the rules to INPUT"
 	}
 	if slices.ContainsFunc(all, func(c userchain.Chain) bool { return c.Forwarded }) {
 		return "match the client and the port, but not the container's address or bridge; the interfaces of tasks are mv+"

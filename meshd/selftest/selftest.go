@@ -78,7 +78,7 @@ func New(ctx context.Context, cfg Config) *Examiner {
 
 // Examine implements the API's Examiner.
 func (e *Examiner) Examine(ctx context.Context) doctor.Report {
-	r := doctor.Report{Release07: doctor.For07()}
+	var r doctor.Report
 	r.Hostname, _ = os.Hostname()
 	n := e.cfg.Node()
 	c := doctor.Config{Engine: e.cfg.Engine, StateDir: e.cfg.StateDir, Ports: e.cfg.Ports, Free: n == nil, BesideSwarm: e.cfg.BesideSwarm}

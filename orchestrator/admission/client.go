@@ -26,7 +26,7 @@ type Candidate struct {
 	Addr string
 	// DataAddr is the address to which peers send overlay traffic.
 	DataAddr netip.Addr
-	// Unreached says that the node will report when it has reached another one, if Joined.Encrypts is set.
+	// Unreached says that the node will report when it has reached another one.
 	Unreached bool `json:",omitempty"`
 }
 
@@ -43,8 +43,6 @@ type Joined struct {
 	GossipPort, WireGuardPort uint16
 	// From is the IPv4 address that the manager saw the request come from, or zero if it does not say.
 	From netip.Addr
-	// Encrypts is protocol.Encryption.Pairs.
-	Encrypts bool
 	// Networks contains the names and subnets of all networks. The machine should have no other
 	// routes to these subnets.
 	Networks []protocol.Network
@@ -82,6 +80,7 @@ func validateAddr(addr string) error {
 }
 
 type joinReply struct {
+	reply08
 	NodeID       string
 	ClusterID    string
 	CertPEM      []byte
@@ -93,7 +92,6 @@ type joinReply struct {
 	GossipPort    uint16     `json:",omitempty"`
 	WireGuardPort uint16     `json:",omitempty"`
 	From          netip.Addr `json:",omitzero"`
-	Encrypts      bool       `json:",omitempty"`
 }
 
 type raftJoinRequest struct{ Addr string }
@@ -140,7 +138,6 @@ func Join(ctx context.Context, addr string, token certs.Token, c Candidate) (Joi
 	return Joined{
 		NodeID: r.NodeID, ClusterID: r.ClusterID, KeyPEM: key, CertPEM: r.CertPEM, RootPEM: r.RootPEM,
 		Managers: r.Managers, DataPathPort: r.DataPathPort, GossipPort: r.GossipPort, WireGuardPort: r.WireGuardPort, From: r.From, Networks: r.Networks,
-		Encrypts: r.Encrypts,
 	}, nil
 }
 

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"cmp"
 	"context"
 	"net/netip"
 
@@ -47,9 +46,8 @@ func (s *Server) join(ctx context.Context, in joinRequest) (any, error) {
 	}
 	n := newNode(id, role, in.Candidate, c.TLSInfo)
 	n.SetSource(rpc.RemoteAddr(ctx))
-	encryption := c.Encryption()
-	n.Unreached = in.Unreached && encryption.Pairs
-	if err := cmp.Or(n.CheckVersion(), checkEncrypts(s.cfg.Store, n)); err != nil {
+	n.Unreached = in.Unreached
+	if err := n.CheckVersion(); err != nil {
 		s.cfg.Logger.Warn("join request rejected", "from", rpc.Source(ctx), "error", err)
 		return nil, err
 	}
@@ -68,7 +66,7 @@ func (s *Server) join(ctx context.Context, in joinRequest) (any, error) {
 	return joinReply{
 		NodeID: id, ClusterID: c.ID, CertPEM: cert, RootPEM: c.RootCert,
 		Managers: s.managers(), DataPathPort: uint16(c.DataPathPort), GossipPort: c.GossipPort, WireGuardPort: c.WireGuardPort,
-		From: from, Encrypts: encryption.Pairs, Networks: s.networksFor(ctx),
+		From: from, Networks: s.networksFor(ctx), reply08: for08,
 	}, nil
 }
 

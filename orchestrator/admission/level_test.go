@@ -8,21 +8,19 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/store"
 )
 
 func TestWhichReleasesJoin(t *testing.T) {
 	t.Parallel()
 	h := newCluster(t)
 	tokens := h.cluster().JoinTokens
-	for _, c := range []struct{ token, capability, version, trusted, refusal string }{
-		{tokens.Worker, "", "", "", "too old (version unknown)"},
-		{tokens.Worker, "4", "0.0.0~1", "", "too old (version 0.0.0~1)"},
-		{tokens.Worker, "4", "0.7.0", "", "upgrade it, and join again"},
-		{tokens.Manager, "4", "0.7.0", "127.0.0.0/8", "cannot become a manager"},
-		{tokens.Worker, "4", "0.7.0", "127.0.0.0/8", ""},
+	for _, c := range []struct{ token, capability, version, refusal string }{
+		{tokens.Worker, "", "", "too old (version unknown)"},
+		{tokens.Worker, "4", "0.0.0~1", "too old (version 0.0.0~1)"},
+		{tokens.Worker, "4", "0.7.0", "too old (version 0.7.0)"},
+		{tokens.Manager, "5", "0.8.0", "cannot become a manager"},
+		{tokens.Worker, "5", "0.8.0", ""},
 	} {
-		h.change(t, func(swarm *store.Cluster) { swarm.Spec.Labels = map[string]string{label.Trusted: c.trusted} })
 		candidate := Candidate{DataAddr: netip.MustParseAddr("127.0.0.2")}
 		candidate.Description.Engine.Labels = map[string]string{label.Capability: c.capability, label.Version: c.version}
 		_, err := Join(ctx(t), h.addr, parse(t, c.token), candidate)

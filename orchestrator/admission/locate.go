@@ -5,10 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/containerd/errdefs"
-
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -38,7 +35,7 @@ type LocateReply struct {
 	Epoch      uint64 `json:",omitempty"`
 }
 
-// Locate asks the manager at addr. Clusters below level 5 refuse, since they cannot store the conclusion.
+// Locate asks the manager at addr.
 func Locate(ctx context.Context, via rpc.Caller, addr string, r LocateRequest) (reply LocateReply, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*callbackTimeout)
 	defer cancel()
@@ -48,7 +45,6 @@ func Locate(ctx context.Context, via rpc.Caller, addr string, r LocateRequest) (
 
 // Locator responds to the requests of nodes.
 type Locator struct {
-	Store *store.Store
 	// Identify returns the identity of the node at an address.
 	Identify func(ctx context.Context, addr string) (certs.Identity, error)
 	// MappedPort returns the fields of LocateReply with these names for a node. It is optional.
@@ -67,11 +63,6 @@ func (s Locator) Register(server *rpc.Server) {
 }
 
 func (s Locator) locate(ctx context.Context, r LocateRequest) (LocateReply, error) {
-	var level store.Level
-	s.Store.View(func(v *store.View) { level = v.Level() })
-	if level < store.Capability {
-		return LocateReply{}, rpc.Errorf(errdefs.ErrFailedPrecondition, "the swarm is at level %d", level)
-	}
 	reply := LocateReply{From: rpc.RemoteAddr(ctx)}
 	if s.MappedPort != nil {
 		reply.MappedPort, reply.Epoch = s.MappedPort(rpc.Peer(ctx).NodeID)

@@ -118,7 +118,6 @@ func (a *Agent) Attach(ctx context.Context, req protocol.AttachRequest) (plan At
 	}()
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.ReadyTimeout)
 	defer cancel()
-	flagAttachFor07(&req)
 	if err := a.cfg.Client.Call(ctx, addr, protocol.PathAttach, req, &plan.AttachReply); err != nil {
 		return plan, err
 	}

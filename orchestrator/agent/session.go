@@ -192,7 +192,6 @@ func (a *Agent) sessionRequest(ctx context.Context) protocol.SessionRequest {
 		Description: a.describe(ctx), DataAddr: a.cfg.DataAddr, Direct: a.cfg.Direct, Stopping: a.stopping.Load(),
 		NodesDigest: a.cluster.knownNodes(), Resumed: a.cfg.Resumed && !a.accepted.Load(), Moved: a.MayBeClone(),
 	}
-	flagSessionFor07(&r)
 	if a.cfg.Reach != nil {
 		r.NAT, r.Unreached = a.cfg.Reach()
 	}

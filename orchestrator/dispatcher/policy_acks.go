@@ -29,7 +29,6 @@ const silentPeriods = 3
 type policyAcks map[string]policyAck
 
 type policyAck struct {
-	ack07
 	// Behind has the IDs of the networks whose current policies the node has not acknowledged.
 	Behind      map[string]bool `json:",omitempty"`
 	Error       string          `json:",omitempty"`
@@ -42,7 +41,7 @@ func (s *session) policyAck(v *store.View, ack protocol.Ack, age time.Duration) 
 	networks := s.neededNetworks(v)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := policyAck{Error: ack.PolicyError, ProxyBehind: ack.ProxyBehind, Age: age, ack07: covering}
+	out := policyAck{Error: ack.PolicyError, ProxyBehind: ack.ProxyBehind, Age: age}
 	for _, n := range networks {
 		due := max(s.openedAt, s.policyAt[n.ID], s.resetAt)
 		if n.Spec.Ingress {

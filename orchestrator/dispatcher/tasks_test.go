@@ -43,7 +43,7 @@ func (w *testCluster) serveNode(cfg Config, id string) node {
 }
 
 // current returns a description with this version of meshd.
-func current(d swarm.NodeDescription) swarm.NodeDescription { return store.WithVersion(d, "0.8.0") }
+func current(d swarm.NodeDescription) swarm.NodeDescription { return store.WithVersion(d, "0.9.0") }
 
 // session reads the messages of a session until more returns false.
 func (n node) session(req protocol.SessionRequest, more func(protocol.Message) bool) error {
@@ -185,7 +185,7 @@ func TestNodeLearnsOfEviction(t *testing.T) {
 	service.ID, service.Spec.TaskTemplate.ContainerSpec = "web", &swarm.ContainerSpec{}
 	task.ID, task.ServiceID, task.DesiredState = "t", "web", swarm.TaskStateRunning
 	spec := &store.Spec{ServiceID: "web", Number: 1, Template: service.Spec.TaskTemplate}
-	storetest.Create(t, s, s.Local(), &store.Cluster{Level: store.Capability}, service, spec, task)
+	storetest.Create(t, s, s.Local(), &store.Cluster{Level: store.Floor}, service, spec, task)
 	evicted := *task
 	evicted.Evicted = true
 	if (sentTask{task: task, service: service}).same(&evicted, service) {

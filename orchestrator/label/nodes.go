@@ -5,12 +5,11 @@ import (
 	"slices"
 )
 
-// FirstNew returns a label that is New in this release and that next adds to before, or "" if there is none. It leaves out Trusted, which
-// must be set before the level rises, and which nodes of the previous release do not need.
+// FirstNew returns a label that is New in this release and that next adds to before, or "" if there is none.
 func (p Place) FirstNew(before, next map[string]string) string {
 	for _, key := range slices.Sorted(maps.Keys(next)) {
 		if _, had := before[key]; !had {
-			if l := p.Find(key); l != nil && l.New && key != Trusted {
+			if l := p.Find(key); l != nil && l.New {
 				return key
 			}
 		}

@@ -60,7 +60,7 @@ var (
 		"Keeps the level from rising (`meshctl swarm level --hold`).")
 	Encrypt = cluster.declare("mesh.encrypt", "=all", Label{Check: emptyOr("all", "opt-in")},
 		"Encrypts all networks, also in trusted subnets (`meshctl swarm init`).")
-	Trusted = cluster.declare("mesh.trusted-subnets", "=10.0.0.0/24", Label{Check: checkTrusted, New: true},
+	Trusted = cluster.declare("mesh.trusted-subnets", "=10.0.0.0/24", Label{Check: checkTrusted},
 		"Two nodes in one of these subnets do not encrypt their traffic. Also takes `none`.")
 	MaxTasks = cluster.declare("mesh.max-tasks", "=300000", Label{Parser: "limits"}, "Limits the number of tasks.")
 	MaxNodes = cluster.declare("mesh.max-nodes", "=20000", Label{Parser: "limits"}, "Limits the number of nodes.")
@@ -78,9 +78,9 @@ var (
 	Restricted = cluster.declare("mesh.policy.restricted", "=192.0.2.0/24", Label{Parser: "netpolicy"},
 		"Tasks reach these ranges only if `mesh.allow.to` has a range within them (`meshctl policy restrict`).")
 	Metadata = cluster.declare("mesh.policy.metadata", "="+MetadataOpen,
-		Label{Check: oneOf(MetadataRestricted, MetadataOpen), New: true},
+		Label{Check: oneOf(MetadataRestricted, MetadataOpen)},
 		"`restricted` (default) keeps tasks from the metadata services of clouds, unless `mesh.allow.to` has the address.")
-	OldPorts = cluster.declare("mesh.policy.old-ports", "="+ClosePorts, Label{Check: oneOf(KeepPorts, ClosePorts), New: true, allNodes: true},
+	OldPorts = cluster.declare("mesh.policy.old-ports", "="+ClosePorts, Label{Check: oneOf(KeepPorts, ClosePorts), allNodes: true},
 		"Whether the ports that were published before level 5 still pass the nodes' firewalls: `keep` or `close`.")
 	LogLimit = cluster.declare("mesh.log-limit", "="+DefaultLogLimit,
 		Label{Check: checkLogLimit, spelling: &spelling{on: DefaultLogLimit, off: "off", amount: true}},

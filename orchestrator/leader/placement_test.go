@@ -84,7 +84,7 @@ func (o *outages) run(sameSize bool) {
 func (o *outages) generate(sameSize bool) {
 	o.memory, o.dead, o.ran = map[string]int64{}, map[string]bool{}, map[string]bool{}
 	o.do(func(tx *store.Tx) {
-		tx.Create(&store.Cluster{Level: store.Capability, PinsVolumes: true})
+		tx.Create(&store.Cluster{Level: store.Floor, PinsVolumes: true})
 		mesh := &store.Network{VNI: 4096}
 		mesh.ID, mesh.Spec.Name, mesh.Spec.Ingress = "mesh", "ingress", true
 		mesh.Spec.IPAMOptions = &swarm.IPAMOptions{Configs: []swarm.IPAMConfig{{Subnet: netip.MustParsePrefix("10.255.0.0/16")}}}

@@ -10,13 +10,15 @@
 //  1. A cluster of level 1 gets the records of its volumes (level2.go).
 //  2. A cluster below store.Floor rises to that level, even if a user holds its level (label.HoldLevel). Managers of
 //     the previous release support that level. Older managers halt with their state intact, and continue when they are
-//     upgraded.
+//     upgraded. The same transaction gives a cluster from before level 5 the defaults of a new one (level5.go).
 //  3. Files and blocked nodes in the format of level 1 become objects of their own kinds (level2.go).
-//  4. The cluster rises to store.Capability, unless a user holds its level or a manager prevents it. The same
-//     transaction gives the cluster the defaults of a new one (level5.go).
-//  5. The services get the data protection rules of that level (level5.go).
-//  6. The published ports of the services are recorded, so that they stay open. The cluster then closes new ports by
+//  4. Services from before level 5 get the data protection rules of that level (level5.go).
+//  5. The published ports of such a cluster are recorded, so that they stay open. The cluster then closes new ports by
 //     default (level5.go).
+//  6. The cluster rises to store.Capability, unless a user holds its level or a manager prevents it.
+//
+// Steps 3 to 5 find their work in the state, and not by the level. So they continue what an earlier leader has begun,
+// and never repeat it.
 package migrate
 
 import (
@@ -105,6 +107,7 @@ func next(tx *store.Tx, members []string) error {
 	}
 	c := *tx.Cluster()
 	if c.Level < store.Floor {
+		useSafeDefaults(&c)
 		c.Level = store.Floor
 		tx.Update(&c)
 		return nil
@@ -112,12 +115,11 @@ func next(tx *store.Tx, members []string) error {
 	if err := convertOldForms(tx); err != nil || tx.Len() > 0 {
 		return err
 	}
-	if tx.CanRise(members) {
-		c.Level = store.Capability
-		useSafeDefaults(&c)
-		tx.Update(&c)
-	}
 	guardData(tx)
 	closeByDefault(tx)
+	if tx.Len() == 0 && tx.CanRise(members) {
+		c.Level = store.Capability
+		tx.Update(&c)
+	}
 	return nil
 }

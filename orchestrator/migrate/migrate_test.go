@@ -39,12 +39,12 @@ func newCluster(t *testing.T, stored *store.Cluster) cluster {
 func node(id string, role swarm.NodeRole) *store.Node {
 	n := &store.Node{}
 	n.ID, n.Spec.Role, n.Status.State = id, role, swarm.NodeStateReady
-	n.Description = store.WithVersion(n.Description, "0.8.0")
+	n.Description = store.WithVersion(n.Description, "0.9.0")
 	return n
 }
 
 func ofPreviousRelease(n store.Node) *store.Node {
-	n.Description.Engine.Labels = map[string]string{label.Capability: fmt.Sprint(store.Floor), label.Version: "0.7.0"}
+	n.Description.Engine.Labels = map[string]string{label.Capability: fmt.Sprint(store.Floor), label.Version: "0.8.0"}
 	return &n
 }
 
@@ -74,6 +74,9 @@ func TestEveryLevelRises(t *testing.T) {
 	for from := range store.Capability {
 		for obstacle, want := range levels {
 			stored := &store.Cluster{Level: from}
+			if from >= 5 {
+				stored.PinsVolumes, stored.LimitsLogs, stored.ClosedByDefault = true, true, true
+			}
 			if obstacle == "hold" {
 				stored.Spec.Labels = map[string]string{label.HoldLevel: "administrator"}
 			}
@@ -89,9 +92,8 @@ func TestEveryLevelRises(t *testing.T) {
 				tx.Update(&b)
 			})
 			got := c.finish()
-			if switched := want == store.Capability; got.Level != want || got.PinsVolumes != switched || (got.LogLimit() != "") != switched {
-				t.Errorf("from level %d with obstacle %q: level %d, pins volumes %v, log limit %q; want level %d, new defaults: %v",
-					from, obstacle, got.Level, got.PinsVolumes, got.LogLimit(), want, switched)
+			if got.Level != want || !got.PinsVolumes || got.LogLimit() == "" || !got.ClosedByDefault || !got.Encryption().Pairs {
+				t.Errorf("from level %d with obstacle %q: got %+v, want level %d with encryption and the safe defaults", from, obstacle, got, want)
 			}
 		}
 	}
@@ -113,8 +115,77 @@ func TestVolumesOfLevelOneGetOwners(t *testing.T) {
 	})
 }
 
+// Replicas that shared a node from now on would hide all copies but one.
+func TestReplicasOfLevelOneKeepTheirCopies(t *testing.T) {
+	for second, separate := range map[string]bool{"a": false, "b": true} {
+		c, web := newCluster(t, &store.Cluster{}), publishing("web", 8000)
+		web.Spec.Mode.Replicated.Replicas = new(uint64(2))
+		web.Spec.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: "data", Target: "/data"}}
+		storetest.Create(t, c.Store, c.Proposer, web, &store.Spec{ServiceID: web.ID, Template: web.Spec.TaskTemplate})
+		for i, node := range []string{"a", second} {
+			task := &store.Task{Task: swarm.Task{ID: fmt.Sprint("task", i), ServiceID: web.ID, Slot: i + 1, NodeID: node}}
+			task.DesiredState, task.Status.State = swarm.TaskStateRunning, swarm.TaskStateRunning
+			storetest.Create(t, c.Store, c.Proposer, task)
+		}
+		c.finish()
+		c.Store.View(func(v *store.View) {
+			if got := v.Service(web.ID).Data; !got.Guarded || got.Separate != separate {
+				t.Errorf("replicas on a and %s: got %+v, want separate copies: %t", second, got, separate)
+			}
+		})
+	}
+}
+
+// publishing returns a service with a published port.
+func publishing(name string, port uint32) *store.Service {
+	s := &store.Service{}
+	s.ID, s.Spec.Name, s.Spec.Mode.Replicated = name, name, &swarm.ReplicatedService{Replicas: new(uint64(1))}
+	s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{}
+	s.Endpoint.Ports = []swarm.PortConfig{{Protocol: "tcp", TargetPort: 80, PublishedPort: port, PublishMode: "ingress"}}
+	s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: s.Endpoint.Ports}
+	return s
+}
+
+// At level 5, the cluster stands for one whose leader stopped in the middle of the migration.
+func TestServicesReachLevelFiveDespiteAHold(t *testing.T) {
+	for from := store.Oldest; from <= 5; from++ {
+		stored := &store.Cluster{Level: from}
+		stored.Spec.Labels = map[string]string{label.HoldLevel: "administrator"}
+		c := newCluster(t, stored)
+		for i := range uint32(2*batch + 1) {
+			storetest.Create(t, c.Store, c.Proposer, publishing(fmt.Sprint("web", i), 8000+i))
+		}
+		if got := c.finish(); got.Level != store.Floor || !got.ClosedByDefault {
+			t.Errorf("from level %d: level %d, closed by default: %t; want %d and true", from, got.Level, got.ClosedByDefault, store.Floor)
+		}
+		c.Store.View(func(v *store.View) {
+			for _, s := range v.Services() {
+				if !s.Data.Guarded || len(s.OldPorts) != 1 {
+					t.Errorf("from level %d: %s has %+v and the old ports %v, want it guarded with one", from, s.ID, s.Data, s.OldPorts)
+				}
+			}
+		})
+	}
+}
+
+// A second migration would open the ports that were published since the first, and join the copies of replicas.
+func TestLevelFiveIsNotMigratedAgain(t *testing.T) {
+	c := newCluster(t, &store.Cluster{Level: 5, PinsVolumes: true, LimitsLogs: true, ClosedByDefault: true})
+	web := publishing("web", 8000)
+	web.Data = store.ServiceData{Guarded: true, Separate: true}
+	storetest.Create(t, c.Store, c.Proposer, web)
+	if got := c.finish(); got.Level != store.Capability || got.Metadata() != "" {
+		t.Errorf("level %d and the metadata setting %q, want %d and none", got.Level, got.Metadata(), store.Capability)
+	}
+	c.Store.View(func(v *store.View) {
+		if s := v.Service("web"); s.OldPorts != nil || !s.Data.Separate {
+			t.Errorf("the service has the old ports %v and %+v, want it unchanged", s.OldPorts, s.Data)
+		}
+	})
+}
+
 func TestChosenLogLimitStays(t *testing.T) {
-	stored := &store.Cluster{Level: store.Floor}
+	stored := &store.Cluster{Level: 4}
 	stored.Spec.Labels = map[string]string{label.LogLimit: "off"}
 	if got := newCluster(t, stored).finish().LogLimit(); got != "off" {
 		t.Errorf("the log limit is %q, want off", got)
@@ -139,7 +210,7 @@ func TestLevelRisesWhenTheHoldIsReleased(t *testing.T) {
 
 // A manager of the previous release would halt if the level rose without having seen it.
 func TestRiseConflictsWithOldManagers(t *testing.T) {
-	c := newCluster(t, &store.Cluster{Level: store.Floor})
+	c := newCluster(t, &store.Cluster{Level: store.Floor, ClosedByDefault: true})
 	join := func(tx *store.Tx) error {
 		n := ofPreviousRelease(*node("c", swarm.NodeRoleManager))
 		tx.Create(n)

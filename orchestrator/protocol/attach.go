@@ -20,8 +20,6 @@ type AttachRequest struct {
 	ContainerID string `json:",omitempty"`
 	Name        string `json:",omitempty"`
 	Networks    []AttachTo
-	// Only managers of 0.7 read Local (agent/release07.go).
-	Local bool `json:",omitempty"`
 	// Beside is as in Attached. The container needs it before its node can report it.
 	Beside bool `json:",omitempty"`
 	// Labels are the container's labels about network policy. Only those of the first request count.

@@ -54,9 +54,6 @@ type SessionRequest struct {
 	Stopping bool `json:",omitempty"`
 	// Resumed says that the node has had no session since its daemon started, and Moved that it has had none since its address changed.
 	Resumed, Moved bool `json:",omitempty"`
-	// Only managers of 0.7 read MaxMessage, Parts and Files (agent/release07.go).
-	MaxMessage   int  `json:",omitempty"`
-	Parts, Files bool `json:",omitempty"`
 	// NodesDigest is the last Message.NodesDigest that the node has applied. A manager that knows it
 	// sends only the nodes that changed since.
 	NodesDigest string `json:",omitempty"`
@@ -331,7 +328,7 @@ type Service struct {
 	// oldest has a name that several ask for.
 	Created time.Time `json:",omitzero"`
 	// KnownSettings says that the manager knows all settings of routes in Labels. So one that the node does not know is from a later
-	// release, and not a typing error that has always been ignored. Managers of 0.7 do not set it.
+	// release, and not a typing error that has always been ignored.
 	KnownSettings bool `json:",omitempty"`
 	// Held is set where requests pass the HTTP proxy, while an operation on volumes has stopped tasks that will return.
 	Held bool `json:",omitempty"`

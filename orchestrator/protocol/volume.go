@@ -21,12 +21,8 @@ type VolumeReport struct {
 	Volumes []Volume
 	// MovedAway names the volumes that the node has set aside because another one has the valid copy, or has lost with their disk, sorted.
 	MovedAway []string `json:",omitempty"`
-	// Marked says that the sender reports marks.
-	Marked bool `json:",omitempty"`
 	// Removed names the volumes that a user has asked to remove since the last report, sorted.
 	Removed []string `json:",omitempty"`
-	// Stamped says that the sender reports stamps.
-	Stamped bool `json:",omitempty"`
 	// Seen and Witnessed are Stamp and Stamps of the last reply.
 	Seen      time.Time            `json:",omitzero"`
 	Witnessed map[string]time.Time `json:",omitempty"`
@@ -34,8 +30,6 @@ type VolumeReport struct {
 
 // VolumeReply answers a VolumeReport.
 type VolumeReply struct {
-	// Only nodes of 0.7 read Protects, which is always set.
-	Protects bool
 	// Protected names the volumes that a prune must spare, and Unmarked those that need a mark.
 	Protected []string `json:",omitempty"`
 	Unmarked  []string `json:",omitempty"`

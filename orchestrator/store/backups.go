@@ -71,7 +71,7 @@ type BackupTarget struct {
 	S3     *ObjectStore `json:",omitempty"`
 	// Password opens all repositories.
 	Password string
-	// Daily says that pinned volumes are backed up without a label. It is set when a user sets the target at level 5.
+	// Daily says that pinned volumes are backed up without a label. A target that was set before level 5 lacks it.
 	Daily bool `json:",omitempty"`
 }
 

@@ -55,7 +55,7 @@ type Cluster struct {
 	// ClosedByDefault turns on the defaults of level 5 for firewalls, host names and Docker's socket. An upgraded cluster gets it once
 	// its OldPorts are recorded.
 	ClosedByDefault bool `json:",omitempty"`
-	// RestrictsMetadata makes "restricted" the default of label.Metadata. Only clusters that were created at level 5 have it.
+	// RestrictsMetadata makes "restricted" the default of label.Metadata. Only clusters that were created at level 5 or later have it.
 	RestrictsMetadata bool `json:",omitempty"`
 	// HeartbeatSet tells a heartbeat period of five seconds in the spec from Docker's default, which meshd does not use.
 	HeartbeatSet bool `json:",omitempty"`
@@ -71,7 +71,7 @@ type Cluster struct {
 	API API `json:",omitzero"`
 }
 
-// LogLimit returns the value of label.LogLimit, its default, or "" if an old cluster is held at level 4.
+// LogLimit returns the value of label.LogLimit, its default, or "" until the leader has migrated an old cluster.
 func (c *Cluster) LogLimit() string {
 	if value := label.Value(c.Spec.Labels, label.LogLimit); value != "" || !c.LimitsLogs {
 		return value
@@ -123,7 +123,7 @@ func (o *Cluster) EncryptsAll() bool { return o.Spec.Labels[label.Encrypt] == En
 // Encryption returns what nodes must agree on to encrypt.
 func (o *Cluster) Encryption() protocol.Encryption {
 	trusted, _ := label.ParseTrusted(o.Spec.Labels[label.Trusted]) // an invalid value trusts nothing
-	return protocol.Encryption{Epoch: o.KeyEpoch, Pairs: o.Level >= Capability, Trusted: trusted}
+	return protocol.Encryption{Epoch: o.KeyEpoch, Pairs: pairsFor08, Trusted: trusted}
 }
 
 // SigningRoot returns the root that currently signs node certificates.

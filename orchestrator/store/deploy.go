@@ -42,7 +42,7 @@ type Deploy struct {
 	Files map[string]uint64 `json:",omitempty"`
 	// Changed names the services, secrets and configs that differ from the previous deploy.
 	Changed []string `json:",omitempty"`
-	// Drift names the services, secrets and configs that were changed between the previous deploy and this one. It needs level 5.
+	// Drift names the services, secrets and configs that were changed between the previous deploy and this one.
 	Drift []string `json:",omitempty"`
 	// The result depends on Awaits, the services that the client has sent, sorted, and on Rotated, the others that get its new secrets and
 	// configs. Unsent are those that only the client's file has. Earlier versions set none of them.

@@ -22,13 +22,16 @@ import (
 type Level int
 
 const (
-	// Capability is the level of this release, 0.8.
-	Capability Level = 5
+	// Capability is the level of this release, 0.9.
+	Capability Level = 6
 	// Floor is the level of the previous release. The leader raises a cluster to it before its loops start, so no code asks for it.
 	Floor = Capability - 1
 	// Oldest is the level of clusters and nodes that state none.
 	Oldest Level = 1
 )
+
+// PreviousRelease is the release whose level is Floor. It is the oldest one whose nodes are admitted.
+const PreviousRelease = "0.8"
 
 // WithVersion returns the description of a node with the version and the capability of this meshd.
 //
@@ -51,9 +54,7 @@ func (o *Node) Capability() Level {
 }
 
 // TooOld reports whether the meshd of the node is older than the previous release.
-func (o *Node) TooOld() bool {
-	return o.Capability() < Floor || o.Capability() == Floor && before07(o.MeshdVersion())
-}
+func (o *Node) TooOld() bool { return o.Capability() < Floor }
 
 // CheckVersion returns an errdefs.ErrFailedPrecondition if the node is TooOld.
 func (o *Node) CheckVersion() error {
@@ -61,7 +62,7 @@ func (o *Node) CheckVersion() error {
 		return nil
 	}
 	return refuse("meshd on node %s is too old (version %s): this cluster needs %s or later. Upgrade it, and reboot the node",
-		nameOf(o), cmp.Or(o.MeshdVersion(), "unknown"), previousRelease)
+		nameOf(o), cmp.Or(o.MeshdVersion(), "unknown"), PreviousRelease)
 }
 
 // Plugin returns the entry by which a node lists a feature in its description.

@@ -53,7 +53,7 @@ func withVersion(n *Node, capability Level, version string) *Node {
 	return n
 }
 
-func previous(n *Node) *Node { return withVersion(n, Floor, "0.7.0~dev") }
+func previous(n *Node) *Node { return withVersion(n, Floor, PreviousRelease+".0~dev") }
 
 func TestLevelRisesWhenAllManagersSupportIt(t *testing.T) {
 	free, held := Cluster{Level: Floor}, Cluster{Level: Floor}
@@ -93,10 +93,11 @@ func TestNodesBeforeThePreviousReleaseAreTooOld(t *testing.T) {
 		{withVersion(newManager("0.4"), 3, "0.0.0~20261201000000.f13c2b280000"), true},
 		{withVersion(newManager("0.6"), 4, "0.0.0~20261230000000.8e442f270000"), true},
 		{withVersion(newManager("0.6 without a repository"), 4, "0.1.0~dev"), true},
-		{withVersion(newManager("0.7"), 4, "0.7.0~~20270104000000.6ced62d00000"), false},
-		{withVersion(newManager("0.7 with a tag"), 4, "0.7.1"), false},
+		{withVersion(newManager("0.7"), 4, "0.7.0~~20270104000000.6ced62d00000"), true},
+		{withVersion(newManager("0.8"), 5, "0.8.0~~20270110000000.a2d5a0270000"), false},
+		{withVersion(newManager("0.8 with a tag"), 5, "0.8.1"), false},
 		{newManager("this"), false},
-		{withVersion(newManager("next"), Capability+1, "0.9.0"), false},
+		{withVersion(newManager("next"), Capability+1, "0.10.0"), false},
 	} {
 		if err := c.node.CheckVersion(); errdefs.IsFailedPrecondition(err) != c.want {
 			t.Errorf("%s: got %v, want a refusal: %v", c.node.Hostname(), err, c.want)

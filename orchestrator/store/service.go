@@ -44,7 +44,7 @@ type Service struct {
 	Confined Confined `json:",omitzero"`
 	// Primary is set by the leader while the service has label.Primary.
 	Primary Primary `json:",omitzero"`
-	// Data is zero below level 5.
+	// Data is zero until the leader has migrated a service from before level 5.
 	Data ServiceData `json:",omitzero"`
 	// OldPorts are those that it had published when the cluster rose to level 5. They pass a firewall that denies by default, until
 	// label.OldPorts closes them. The port zero stands for the ports in host mode whose numbers the scheduler chooses.

@@ -27,7 +27,7 @@ func newIdentityRig(t *testing.T) *identityRig {
 	r.store, r.proposer = storetest.New()
 	r.db.ID, r.db.Spec.Name, r.db.Spec.Mode.Replicated = "db", "db", &swarm.ReplicatedService{}
 	r.db.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data"}}}
-	r.create(&store.Cluster{Level: store.Capability, PinsVolumes: true})
+	r.create(&store.Cluster{Level: store.Floor, PinsVolumes: true})
 	r.create(r.db, &store.Spec{ServiceID: "db", Number: 1, Template: r.db.Spec.TaskTemplate})
 	r.join("n1")
 	r.create(&store.Volume{Name: "data", NodeID: "n1", Hostname: "host", Services: []string{"db"}, Origin: "first"})

@@ -75,7 +75,7 @@ func (in inventory) receive(ctx context.Context, node string, report protocol.Vo
 		}
 	}
 	s.View(func(v *store.View) {
-		reply = replyFor07(replyTo(v, node, report))
+		reply = replyTo(v, node, report)
 		reply.Undecided = !current || !compared
 		if current {
 			past.answer(v, node, report, &reply)
@@ -108,7 +108,7 @@ func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) {
 			c := newCopy(name, n, v.Mark)
 			// The container of a task that is prepared ahead of its data creates an empty volume.
 			c.Remote, c.Share, c.Options, c.Stale = v.Remote, v.Share, v.Options, arrives(tx.View, name, nodeID)
-			c.Blank = v.Empty && tx.Level() >= store.Capability && onlyRead(tx.View, name, nodeID)
+			c.Blank = v.Empty && onlyRead(tx.View, name, nodeID)
 			if c.Mark != "" {
 				c.Written, c.Forgotten = v.Written, !v.Written.IsZero()
 			}

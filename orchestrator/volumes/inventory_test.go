@@ -42,7 +42,7 @@ func TestHomeFollowsReports(t *testing.T) {
 		})
 	}
 	do(func(tx *store.Tx) {
-		tx.Create(&store.Cluster{Level: store.Capability})
+		tx.Create(&store.Cluster{Level: store.Floor})
 		tx.Create(db)
 		tx.Create(&store.Spec{ServiceID: "db", Number: 1, Template: db.Spec.TaskTemplate})
 	})
@@ -83,7 +83,7 @@ func TestClusterRemembersShares(t *testing.T) {
 	db.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{
 		{Type: mount.TypeVolume, Source: "data", VolumeOptions: &mount.VolumeOptions{DriverConfig: &mount.Driver{Options: options}}},
 	}}
-	storetest.Create(t, s, p, &store.Cluster{Level: store.Capability}, &store.Node{Node: swarm.Node{ID: "n1"}}, db,
+	storetest.Create(t, s, p, &store.Cluster{Level: store.Floor}, &store.Node{Node: swarm.Node{ID: "n1"}}, db,
 		&store.Spec{ServiceID: "db", Number: 1, Template: db.Spec.TaskTemplate})
 	for _, c := range []struct {
 		when string

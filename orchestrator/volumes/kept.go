@@ -140,7 +140,7 @@ func (r recorder) keepForRemoved(t *store.Task, volumes protocol.VolumeIDs) {
 		v, valid := kept.Parse(name)
 		s := r.tx.ServiceByName(v.Service)
 		owned := slices.ContainsFunc(r.tx.VolumesNamed(name), func(c *store.Volume) bool { return len(c.Services) > 0 || c.Released })
-		if valid && !owned && !t.Attached() && (s == nil || s.CreatedAt.After(t.CreatedAt)) && r.tx.Level() >= store.Capability {
+		if valid && !owned && !t.Attached() && (s == nil || s.CreatedAt.After(t.CreatedAt)) {
 			r.own(v.Service, []string{name}, t.NodeID, volumes)
 		}
 	}
@@ -159,9 +159,6 @@ func keysOf(v *store.View, service string) (keys []string) {
 
 // DataOf returns store.Service.Data for a service that is about to be stored.
 func DataOf(v *store.View, s *store.Service) store.ServiceData {
-	if v.Level() < store.Capability {
-		return store.ServiceData{}
-	}
 	next := *s
 	next.Data.Guarded, next.Data.Kept = true, keysOf(v, s.Spec.Name)
 	next.Data.Separate = !single(s.Spec.Mode) && (!Pins(v, s) || len(SplitVolumes(v, &next)) > 0)

@@ -47,8 +47,8 @@ func invalid(name, value, valid string) error {
 	return errdefs.ErrInvalidArgument.WithMessage(fmt.Sprintf("label %s: invalid value %q, must be %s", name, value, valid))
 }
 
-// RequireHome reports whether tasks run only on the node with their volumes, unless their service says otherwise. c may be nil.
-func RequireHome(c *store.Cluster) bool {
+// clusterPins reports whether tasks run only on the node with their volumes, unless their service says otherwise. c may be nil.
+func clusterPins(c *store.Cluster) bool {
 	if c == nil {
 		return false
 	}
@@ -72,5 +72,5 @@ func HasPinnedData(v *store.View, s *store.Service) bool {
 func Pins(v *store.View, s *store.Service) bool {
 	value := s.Spec.Labels[label.Volume]
 	project := label.InProject(s.Spec.TaskTemplate.ContainerSpec) && v.Cluster() != nil && v.Cluster().Spec.Labels[label.Volume] == ""
-	return value == Pinned || value != Anywhere && (project || RequireHome(v.Cluster()))
+	return value == Pinned || value != Anywhere && (project || clusterPins(v.Cluster()))
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // Stateless reports whether a service has a published port or a route, and its tasks have nothing of their own: no data, address, port
-// of their node, device or role. It is false below level 5, where nodes do not watch for data.
+// of their node, device or role. It is false until nodes watch for its data.
 func Stateless(s *store.Service) bool {
 	spec, c := &s.Spec, s.Spec.TaskTemplate.ContainerSpec
 	if !s.Data.Guarded || c == nil || !protocol.UsesIngress(spec.EndpointSpec) && !label.AsksHTTP(spec.Labels) {

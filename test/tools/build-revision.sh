@@ -17,7 +17,8 @@ if [ ${#missing[@]} -gt 0 ]; then
 	trap 'rm -rf "$source"' EXIT
 	git archive "$commit" | tar -x -C "$source"
 	[ -d "$source/test/bench/scale" ] || missing=("${missing[@]/bench\/scale/scale}") # its place up to e07b89ce
-	# Releases up to 0.7 need the HTTP/2 of golang.org/x/net, which from Go 1.27 on only wraps that of net/http without this tag.
+	# The long run upgrades from releases up to 0.7. They need the HTTP/2 of golang.org/x/net, which from Go 1.27 on only
+	# wraps that of net/http without this tag.
 	tags=
 	if grep -qx 'go 1\.2[0-6].*' "$source/go.mod"; then tags=http2legacy; fi
 	CGO_ENABLED=0 go build -C "$source" -tags "$tags" -o "$dir/" "${missing[@]}"

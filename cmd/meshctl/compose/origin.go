@@ -31,8 +31,11 @@ func (o *Options) CheckOrigin(ctx context.Context, docker meshapi.Dialer) error 
 		return nil
 	}
 	stored, err := report.GetOrigin.For(url.PathEscape(name)).Do(ctx, meshapi.New(docker))
+	if errdefs.IsNotFound(err) { // the stack has no origin
+		return nil
+	}
 	if err != nil || stored.Directory == own {
-		return unlessUnknown(err)
+		return err
 	}
 	return fmt.Errorf(`the name %s is only that of this directory, and the stack %[1]s comes from %q, not from %q: `+
 		`give this project a name of its own with "name:" in its file. If it is the same project, deploy it once with "-p %[1]s"`,
@@ -46,15 +49,6 @@ func (o *Options) RecordOrigin(ctx context.Context, docker meshapi.Dialer) error
 		return nil
 	}
 	_, err := report.SetOrigin.For(url.PathEscape(o.source.stack)).Call(ctx, meshapi.New(docker), own)
-	return unlessUnknown(err)
-}
-
-// unlessUnknown drops the error for a stack without an origin, and that of a manager of the previous release, which lacks the
-// route or takes it for one of administrators.
-func unlessUnknown(err error) error {
-	if errdefs.IsNotFound(err) || errdefs.IsPermissionDenied(err) {
-		return nil
-	}
 	return err
 }
 

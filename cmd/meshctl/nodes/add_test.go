@@ -96,8 +96,6 @@ func newCLI(t *testing.T, host string, nodes ...swarm.Node) fakeCLI {
 	f := &fakeSwarm{nodes: nodes, level: report.ClusterLevel{Level: int(store.Floor)}}
 	mux := http.NewServeMux()
 	mux.Handle(report.GetLevel.Path, clitest.Answer(&f.level))
-	mux.Handle(report.ListProblems.Path, clitest.Answer(&f.problems))
-	mux.Handle(report.CheckNodes.Path, clitest.Answer(&f.dataPlanes))
 	f.dial = clitest.Daemon(t, mux.ServeHTTP).Dialer()
 	return fakeCLI{clitest.NewCLI(t, command.WithCombinedStreams(io.Discard)), host, f}
 }

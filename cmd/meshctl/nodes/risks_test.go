@@ -3,6 +3,7 @@ package nodes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"strings"
@@ -15,11 +16,8 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/connect"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
 )
-
-func (f *fakeSwarm) ServiceList(context.Context, client.ServiceListOptions) (client.ServiceListResult, error) {
-	return client.ServiceListResult{Items: f.services}, nil
-}
 
 // nodeOfRelease returns a node that reports a version and a capability.
 func nodeOfRelease(name, version, capability string) swarm.Node {
@@ -46,8 +44,9 @@ func TestUpgradeRefusesTooMuchSkew(t *testing.T) {
 		{"", "", report.ClusterLevel{Level: 1}, "older on away"},
 		{"0.1.0~dev", "3", report.ClusterLevel{Level: 3}, "older on away"},
 		{"0.0.0~20261201000000.8e442f27", "4", report.ClusterLevel{Level: 4}, "older on away"},
-		{"0.7.0~~20270101000000.6ced62d0", "4", report.ClusterLevel{Level: 3, Obstacle: "release it"}, "needs level 4: release it"},
-		{"0.7.0~dev", "4", report.ClusterLevel{Level: 3}, "wait until it has risen"},
+		{"0.7.0~~20270101000000.6ced62d0", "4", report.ClusterLevel{Level: 4}, "older on away"},
+		{"0.8.0~~20270110000000.a2d5a027", "5", report.ClusterLevel{Level: 4, Obstacle: "release it"}, "needs level 5: release it"},
+		{"0.8.0~dev", "5", report.ClusterLevel{Level: 4}, "wait until it has risen"},
 	} {
 		m := newMachines(t, "")
 		away := nodeOfRelease("away", c.version, c.capability)
@@ -59,6 +58,39 @@ func TestUpgradeRefusesTooMuchSkew(t *testing.T) {
 			wantFinding(t, Upgrade(t.Context(), manager, []string{"local"}, o), c.want)
 		}
 		m.want("log", "")
+	}
+}
+
+func TestUpgradeStopsForChangedDefaults(t *testing.T) {
+	defer func(all []check) { risks = all }(risks)
+	for name, c := range map[string]struct {
+		capability store.Level
+		found      []string
+		stops      bool
+	}{
+		"no finding":       {store.Floor, nil, false},
+		"finding":          {store.Floor, []string{"db will wait"}, true},
+		"already upgraded": {store.Capability, []string{"db will wait"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			risks = []check{func(context.Context, client.APIClient) ([]string, error) { return c.found, nil }}
+			m := newMachines(t, "")
+			m.stub("systemctl", "echo 0")
+			m.stub("dpkg", `echo "$MESHD_UPGRADE" >>"$STUBS/log"`)
+			manager := newCLI(t, connect.DefaultHost, nodeOfRelease("local", "1.0", fmt.Sprint(c.capability)))
+			o := UpgradeOptions{Package: m.write("new.deb", "2"), Check: !c.stops}
+			err := Upgrade(t.Context(), manager, nil, o)
+			m.want("log", "")
+			if c.stops {
+				wantFinding(t, err, "db will wait", "--force")
+				o.Force = true
+				err = Upgrade(t.Context(), manager, nil, o)
+				m.want("log", "force\n")
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }
 
@@ -93,8 +125,8 @@ func (m machines) preinstall(arg string) (string, error) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	paths := strings.NewReplacer("/run/systemd/system", m.dir, "/etc/default/meshd", m.dir+"/default")
-	out, err := exec.Command("sh", m.write("preinstall", paths.Replace(string(script))), arg).CombinedOutput()
+	path := m.write("preinstall", strings.ReplaceAll(string(script), "/run/systemd/system", m.dir))
+	out, err := exec.Command("sh", path, arg).CombinedOutput()
 	return string(out), err
 }
 
@@ -110,7 +142,8 @@ func TestPackageRefusesWhileAnOldDaemonRuns(t *testing.T) {
 		{"abort-upgrade", running, "echo 'meshd version 0.1.0~dev, commit unknown'", false},
 		{"upgrade", "echo 0", "echo 'meshd version 0.1.0~dev, commit unknown'", false},
 		{"upgrade", "exit 1", "echo 'meshd version 0.1.0~dev, commit unknown'", false},
-		{"upgrade", running, "echo 'meshd version 0.7.0~~20270101000000.6ced62d0, commit 6ced62d0'", false},
+		{"upgrade", running, "echo 'meshd version 0.7.0~~20270101000000.6ced62d0, commit 6ced62d0'", true},
+		{"upgrade", running, "echo 'meshd version 0.8.0~~20270110000000.a2d5a027, commit a2d5a027'", false},
 		{"upgrade", running, "echo 'meshd version 0.10.0, commit x'", false},
 		{"upgrade", running, "echo 'another program'; exit 1", false},
 	} {

@@ -62,7 +62,7 @@ func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, o Upgrad
 				"Name the user with --user, or say how ssh reaches the node: meshctl node update --label-add %s=USER@HOST %s", n.Description.Hostname, err, label.SSH, n.ID)
 		}
 	}
-	warning, err := checkRisks(ctx, dockerCLI, nodes, logins, o)
+	warning, err := checkRisks(ctx, api, nodes, o.Force)
 	if err != nil || o.Check {
 		return err
 	}
@@ -88,7 +88,7 @@ func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, o Upgrad
 	})
 }
 
-// storeTrusted sets the trusted subnets. That is the last step before the level rises, since only upgraded managers know the label.
+// storeTrusted sets the trusted subnets.
 func storeTrusted(ctx context.Context, api client.SwarmAPIClient, subnets string) error {
 	if _, err := changeLabel(ctx, api, label.Trusted, func(string) string { return subnets }); err != nil {
 		return fmt.Errorf("set the trusted subnets: %w", err)

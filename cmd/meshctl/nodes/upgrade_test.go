@@ -22,10 +22,7 @@ type fakeSwarm struct {
 	client.APIClient
 	spec       swarm.Spec
 	nodes      []swarm.Node
-	services   []swarm.Service
 	level      report.ClusterLevel
-	problems   report.Problems
-	dataPlanes report.Checks
 	conflicted bool
 	failOnce   error // of the next NodeInspect
 	dial       func(context.Context) (net.Conn, error)

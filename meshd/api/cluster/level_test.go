@@ -22,7 +22,7 @@ func TestLevel(t *testing.T) {
 	setCapability := func(id string, to store.Level) {
 		r.Change(func(tx *store.Tx) error {
 			next := *tx.Node(id)
-			next.Description = store.WithVersion(next.Description, "0.7.0")
+			next.Description = store.WithVersion(next.Description, "0.8.0")
 			next.Description.Engine.Labels[label.Capability] = fmt.Sprint(to)
 			tx.Update(&next)
 			return nil
@@ -43,11 +43,11 @@ func TestLevel(t *testing.T) {
 	setLevel(store.Floor)
 	setCapability("node1id", store.Floor)
 	setCapability("node2id", store.Floor)
-	r.Do("GET", "/nodes/node1", nil).Want(200, `"mesh.version":"0.7.0"`)
-	r.Do("GET", "/mesh/level", nil).Want(200, `{"Level":4,"Supported":5,"Obstacle":"upgrade meshd on node1"}`)
+	r.Do("GET", "/nodes/node1", nil).Want(200, `"mesh.version":"0.8.0"`)
+	r.Do("GET", "/mesh/level", nil).Want(200, `{"Level":5,"Supported":6,"Obstacle":"upgrade meshd on node1"}`)
 	setCapability("node1id", store.Capability)
 	setLevel(store.Capability)
-	r.Do("GET", "/mesh/level", nil).Want(200, `{"Level":5,"Supported":5}`)
+	r.Do("GET", "/mesh/level", nil).Want(200, `{"Level":6,"Supported":6}`)
 	promote().Want(400, "node node2 cannot become a manager")
 	setCapability("node2id", store.Capability)
 	promote().Want(200, "")

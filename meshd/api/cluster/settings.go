@@ -84,7 +84,6 @@ func storeSettings(tx *store.Tx, want swarm.Spec, rotate map[string]bool) error 
 	spec.Labels = labels
 	spec.CAConfig.ExternalCAs = admission.FillRootCerts(old.Spec.CAConfig.ExternalCAs, spec.CAConfig.ExternalCAs, old.RootCert)
 	next.Spec = mergeSwarmSpec(old.Spec, spec)
-	next.PinsVolumes = old.PinsVolumes || volumes.RequireHome(&next) // also for clients that drop the labels
 	next.HeartbeatSet = old.HeartbeatSet || spec.Dispatcher.HeartbeatPeriod != 0
 	next.Spec.CAConfig.ForceRotate = old.Spec.CAConfig.ForceRotate
 	if err := admission.RotateRoot(&next, spec.CAConfig); err != nil {

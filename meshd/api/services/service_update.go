@@ -66,7 +66,7 @@ func readServiceChange(w http.ResponseWriter, r *http.Request) (ch serviceChange
 // keepSize gives a spec without a number of replicas the configured one. A stopped service gets the number that it had.
 func (ch *serviceChange) keepSize(v *store.View, ref string) {
 	old, err := lookup.Service(v, ref)
-	if err != nil || !ch.unsized || ch.Spec.Mode.Replicated == nil || old.Spec.Mode.Replicated == nil || v.Level() < store.Capability {
+	if err != nil || !ch.unsized || ch.Spec.Mode.Replicated == nil || old.Spec.Mode.Replicated == nil {
 		return
 	}
 	ch.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(stopped.Replicas(&old.Spec))}

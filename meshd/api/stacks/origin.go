@@ -37,7 +37,6 @@ func setOrigin(r member.Request, in report.Origin) (report.Origin, error) {
 	}
 	return in, store.Transact(r.Context(), r.Control.Store(), r.Control, func(tx *store.Tx) error {
 		switch old := tx.Origin(next.Stack); {
-		case tx.Level() < store.Capability:
 		case old == nil:
 			tx.Create(new(next))
 		case old.Directory != next.Directory:

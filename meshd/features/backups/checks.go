@@ -58,7 +58,7 @@ func keepsBackups(s *store.Service) bool {
 func checkSingleCopy(q *check.Case) {
 	q.Reads(store.KindCluster)
 	target := q.Cluster().BackupTarget
-	if q.Level() < store.Capability || target != nil && target.Daily {
+	if target != nil && target.Daily {
 		return
 	}
 	q.Reads(store.KindVolume)

@@ -28,7 +28,7 @@ func inWorld(t *testing.T, test func(world)) {
 	synctest.Test(t, func(t *testing.T) {
 		s, p := storetest.New()
 		w := world{t, s, p}
-		w.create(&store.Cluster{Level: store.Capability, PinsVolumes: true, BackupTarget: &store.BackupTarget{Folder: "/backups"}})
+		w.create(&store.Cluster{Level: store.Floor, PinsVolumes: true, BackupTarget: &store.BackupTarget{Folder: "/backups"}})
 		for _, id := range []string{"a", "b", "c"} {
 			n := &store.Node{}
 			n.ID, n.Description.Hostname, n.Status.State, n.Spec.Availability = id, id, swarm.NodeStateReady, swarm.NodeAvailabilityActive

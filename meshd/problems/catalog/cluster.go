@@ -108,9 +108,6 @@ const (
 	// but the cluster cannot manage them and may start their replacements.
 	// Remedy: Upgrade meshd on the node, and reboot it.
 	NodeTooOld = "node_too_old"
-	// NodeUnencrypted means that a node of release 0.7 exchanges plain traffic with nodes outside of a trusted subnet.
-	// Remedy: Upgrade the node, or remove it.
-	NodeUnencrypted = "node_unencrypted"
 )
 
 // Alerts: see docs/alerts.md.

@@ -16,7 +16,6 @@ func All() []check.Check {
 		serviceCheck(),
 		check.Cluster(nil, checkSize),
 		levelCheck(),
-		check.Cluster(nil, checkPlainNodes),
 		check.Cluster(nil, checkRoot),
 		portCheck(),
 		check.Cluster(nil, checkOldPorts),

@@ -37,6 +37,6 @@ func (sc *serviceCase) overdueJob() *check.Finding {
 
 // hasUnknownResult reports whether a job has given up a task that must not run twice. A node that returns replaces the task's status.
 func (sc *serviceCase) hasUnknownResult(t *store.Task) bool {
-	once := tasklife.JobWithoutRetry(sc.service.Spec.Mode, &sc.service.Spec.TaskTemplate) && sc.Level() >= store.Capability
+	once := tasklife.JobWithoutRetry(sc.service.Spec.Mode, &sc.service.Spec.TaskTemplate)
 	return t.Why().Has(reasons.ResultUnknown) || once && tasklife.In(t, tasklife.GivenUp)
 }

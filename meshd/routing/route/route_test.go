@@ -146,14 +146,6 @@ func TestSettingsOfLaterReleasesAreNotIgnored(t *testing.T) {
 	}
 }
 
-func TestGuardOfRelease07IsIgnored(t *testing.T) {
-	labels := parseLabels("host=a.example forward-auth=login")
-	labels[label.HTTPHeader] = "this service needs a newer meshd on this node"
-	if routes, err := Parse(labels); err != nil || len(routes) != 1 {
-		t.Errorf("got %d routes and %v, want 1", len(routes), err)
-	}
-}
-
 func FuzzSettings(f *testing.F) {
 	for _, v := range []string{"/a", "^/(.*) /b/$1 301", "http://a:1/b", "A-*,B", "a:{SHA}x", ",", "/%zz"} {
 		f.Add(v)

@@ -117,7 +117,7 @@ func parse(name string, values map[string]string) (Route, error) {
 	}
 	for _, s := range slices.Sorted(maps.Keys(values)) {
 		v := strings.TrimSpace(values[s])
-		if v == "" || label.IsHTTPGuard(key("", s), v) {
+		if v == "" {
 			continue
 		}
 		if read := readers[s]; read != nil {

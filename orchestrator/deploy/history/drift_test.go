@@ -12,7 +12,7 @@ func TestDeployThatUndoesAChangeIsRecorded(t *testing.T) {
 	s, p := storetest.New()
 	b, web := Book{s, p}, &store.Service{}
 	web.ID, web.Spec.Name = "web", "shop_web"
-	storetest.Create(t, s, p, &store.Cluster{Level: store.Capability}, web)
+	storetest.Create(t, s, p, &store.Cluster{Level: store.Floor}, web)
 	set := func(version string) {
 		storetest.Do(t, s, p, func(tx *store.Tx) {
 			next := *tx.Service("web")

@@ -48,7 +48,7 @@ func (b Book) Open(ctx context.Context, d store.Deploy) error {
 	var unrecorded bool
 	b.Store.View(func(v *store.View) {
 		unrecorded = len(v.DeploysOf(d.Stack)) == 0 && len(Services(v, d.Stack)) > 0
-		if c := v.Cluster(); c != nil && c.Level >= store.Capability && !v.Deploying(d.Stack) {
+		if !v.Deploying(d.Stack) {
 			d.Drift = Drift(v, d.Stack)
 		}
 	})

@@ -66,7 +66,7 @@ func Assignment(v *store.View, t *store.Task) protocol.Assignment {
 		out.LogLimit, out.LimitsSocket = label.LogBytes(c.LogLimit()), c.ClosedByDefault && placement.ReadsSocket(container)
 	}
 	out.Reload = PendingReload(t)
-	out.Spared = v.Level() >= store.Capability && !t.Evicted && !t.Hook() && t.JobIteration == nil
+	out.Spared = !t.Evicted && !t.Hook() && t.JobIteration == nil
 	out.Volumes = volumes.Assigned(v, t)
 	return out
 }

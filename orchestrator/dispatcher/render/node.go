@@ -22,7 +22,7 @@ func Node(n *store.Node) protocol.Node {
 		local = own
 	}
 	return protocol.Node{
-		LocalAddr: local, NAT: n.NAT, Unreached: n.Unreached, Old: n.Capability() < store.Capability,
+		LocalAddr: local, NAT: n.NAT, Unreached: n.Unreached,
 		Role: n.Spec.Role,
 		Keys: encryptionKeys(n),
 		ID:   n.ID, Hostname: name, DataAddr: n.DataAddr, Source: n.Source, Direct: n.Direct, Labels: n.Spec.Labels,

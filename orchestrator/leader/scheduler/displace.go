@@ -60,7 +60,7 @@ func (l *Loop) displace(ctx context.Context) error {
 	}
 	return store.Transact(ctx, l.cfg.Store, l.cfg.Proposer, func(tx *store.Tx) error {
 		for id, p := range l.pins {
-			if len(p.obstacles) == 0 || l.unschedulable[id] == nil || tx.Level() < store.Capability || !l.lacksOnlyRoom(tx.View, p) {
+			if len(p.obstacles) == 0 || l.unschedulable[id] == nil || !l.lacksOnlyRoom(tx.View, p) {
 				continue
 			}
 			for _, o := range p.obstacles {

@@ -24,7 +24,7 @@ func reserving(r swarm.Resources, change func(*swarm.TaskSpec)) func(*swarm.Serv
 
 func TestPinnedSlotDisplacesAsFewTasksAsItNeeds(t *testing.T) {
 	runCluster(t, func(cl *testCluster) {
-		cl.do(func(tx *store.Tx) { tx.Create(&store.Cluster{Level: store.Capability}) })
+		cl.do(func(tx *store.Tx) { tx.Create(&store.Cluster{Level: store.Floor}) })
 		cl.nodes(1, 1, tenUnits)
 		cl.service("db", reserving(swarm.Resources{MemoryBytes: 4}, func(t *swarm.TaskSpec) {
 			t.Placement = &swarm.Placement{Constraints: []string{"node.id==n1"}}

@@ -152,14 +152,13 @@ func TestRecoveredTaskGetsItsTrafficBack(t *testing.T) {
 
 func TestOpenConnectionsOutlastTheTraffic(t *testing.T) {
 	for name, c := range map[string]struct {
-		failed, writes, held, oldLevel bool
-		web, cache                     time.Duration
+		failed, writes, held bool
+		web, cache           time.Duration
 	}{
 		"serving":                       {web: finishTime, cache: finishTime},
 		"failed":                        {failed: true},
 		"writing":                       {writes: true, cache: finishTime}, // only web gets a successor
 		"writing before a held version": {writes: true, held: true, cache: finishTime},
-		"level of 0.7":                  {oldLevel: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runCluster(t, func(cl *testCluster) {
@@ -176,13 +175,6 @@ func TestOpenConnectionsOutlastTheTraffic(t *testing.T) {
 				}
 				if c.held {
 					cl.holdWithoutMounts("web")
-				}
-				if c.oldLevel {
-					cl.do(func(tx *store.Tx) {
-						next := *tx.Cluster()
-						next.Level = store.Floor
-						tx.Update(&next)
-					})
 				}
 				cl.node("n1", func(n *store.Node) { n.Status.State, n.Responds = swarm.NodeStateDown, true })
 				if web, cache := cl.timeFinishing(); web != c.web || cache != c.cache {

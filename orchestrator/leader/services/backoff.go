@@ -24,7 +24,7 @@ const (
 
 // failuresBefore returns store.Task.Failures for the successor t of last.
 func (r *restarts) failuresBefore(t, last *store.Task) uint8 {
-	if !tasklife.Failed(last) || last.SpecVersion != t.SpecVersion || r.view.Level() < store.Capability {
+	if !tasklife.Failed(last) || last.SpecVersion != t.SpecVersion {
 		return 0
 	}
 	soon := max(r.policy.delay, crashDelay(last.Failures)) + steadyRun

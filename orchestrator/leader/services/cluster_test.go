@@ -60,7 +60,7 @@ func runCluster(t *testing.T, fn func(cl *testCluster)) {
 			},
 		})
 		go func() { done <- loop.Run(ctx) }()
-		cl.do(func(tx *store.Tx) { tx.Create(&store.Cluster{Level: store.Capability}) })
+		cl.do(func(tx *store.Tx) { tx.Create(&store.Cluster{Level: store.Floor}) })
 		fn(cl)
 		cancel()
 		if err := <-done; err != nil {

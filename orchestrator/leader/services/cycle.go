@@ -114,9 +114,9 @@ func (c *cycle) runsOnce() bool { return order.Once(&c.service.Spec) }
 // startsOnce reports whether a task that was told to start is never replaced for the loss of its node. See hook.go.
 func (c *cycle) startsOnce() bool { return c.runsOnce() || c.isJobWithoutRetry() }
 
-// isJobWithoutRetry reports whether the service is a job with the restart condition none. That forbids a retry from level 5 on.
+// isJobWithoutRetry reports whether the service is a job with the restart condition none, which forbids a retry.
 func (c *cycle) isJobWithoutRetry() bool {
-	return tasklife.JobWithoutRetry(c.service.Spec.Mode, c.template) && c.view.Level() >= store.Capability
+	return tasklife.JobWithoutRetry(c.service.Spec.Mode, c.template)
 }
 
 // withKept returns the spec of the service with the mounts of its kept volumes.

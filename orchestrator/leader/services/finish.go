@@ -41,7 +41,7 @@ func (e *evictor) letFinish(d *decision) {
 // mayFinish reports whether a task still serves its traffic, and no successor may write to the same files. During a hold, that successor
 // has the active version.
 func (e *evictor) mayFinish(t *store.Task) bool {
-	if !tasklife.KeepsTraffic(t) || !e.serves(t) || e.view.Level() < store.Capability {
+	if !tasklife.KeepsTraffic(t) || !e.serves(t) {
 		return false
 	}
 	active := volumes.SpecWithKept(e.service, e.service.Active())

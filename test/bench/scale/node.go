@@ -139,7 +139,7 @@ func (n *node) session(ctx context.Context, addr string) (established bool) {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	n.mu.Lock()
-	request := protocol.SessionRequest{Description: describe(n.name, 64), DataAddr: n.at, Parts: true, Files: true, NodesDigest: n.nodesDigest}
+	request := protocol.SessionRequest{Description: describe(n.name, 64), DataAddr: n.at, NodesDigest: n.nodesDigest}
 	n.mu.Unlock()
 	s, err := n.client.Open(ctx, addr, protocol.PathSession, request)
 	if err != nil {

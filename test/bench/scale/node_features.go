@@ -24,7 +24,7 @@ func (n *node) stampVolumes(ctx context.Context, addr string) error {
 		case <-due:
 		}
 		var reply protocol.VolumeReply
-		report := protocol.VolumeReport{Volumes: n.volumesInUse(time.Time{}), Marked: true, Stamped: true}
+		report := protocol.VolumeReport{Volumes: n.volumesInUse(time.Time{})}
 		if len(report.Volumes) == 0 {
 			continue
 		}

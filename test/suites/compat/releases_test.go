@@ -162,14 +162,12 @@ func TestNodes(t *testing.T) {
 
 func (r recording) testNodes(t *testing.T) {
 	leader, worker := r.machine(t, "node1"), r.machine(t, "node2")
-	var before store.Cluster
 	withRaft(t, leader.dir.Raft(), leader.record.NodeID, leader.vault, func(s *store.Store, p store.Proposer) {
 		if r.has("swarm.backup") {
 			whileStopping.Check(t, stored.InBackup(t, r.read("swarm.backup")), objectsOf(t, s))
 		}
 		r.moveTarget(t, s, p)
 		s.View(func(v *store.View) {
-			before = *v.Cluster()
 			for _, task := range v.TasksOnNode(worker.record.NodeID) {
 				if task.Attached() {
 					worker.engine.attach(task)
@@ -186,7 +184,7 @@ func (r recording) testNodes(t *testing.T) {
 	patience.True(t, "both nodes have a session", func() bool { return leader.agent.Connected() && worker.agent.Connected() })
 	if r.held() {
 		leader.awaitLevel(store.Floor)
-		leader.checkDefaults(before.PinsVolumes, before.LimitsLogs)
+		leader.checkDefaults(true, true)
 		r.checkCluster(t, leader, worker)
 		leader.releaseLevel()
 	}

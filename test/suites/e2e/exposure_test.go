@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/labname"
-	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/repairs"
 )
 
@@ -163,25 +163,19 @@ func testMetadata(c *cluster) {
 	c.mustDocker("node1", "service", "rm", "app")
 }
 
-// TestUpgradeClosesNothing upgrades the last release behind a firewall that has no rule for its published ports.
+// TestUpgradeClosesNothing upgrades release 0.7 behind a firewall that has no rule for its published ports.
 func TestUpgradeClosesNothing(t *testing.T) {
+	long.Only(t)
 	requireMachine(t)
-	c := upEarlier(t, "e2eupopen", need.LastRelease(t), "--nodes", "1")
+	c := upEarlier(t, "e2eupopen", levelFourRelease, "--nodes", "1")
 	c.script("node1", closedFirewall)
 	old, added := c.address("node1")+":8080", c.address("node1")+":8081"
 	c.create("old", "-p", "8080:8080", "-l", "mesh.http.host=admin.internal", "-l", "mesh.publsh=lo",
 		"--mount", "type=bind,source=/var/run/docker.sock,target=/docker.sock,readonly", image)
 	c.answers(old)
-	found := c.risks().String()
-	for _, want := range []string{"published ports of old", "new tasks of old can only read", "admin.internal of service old", "metadata"} {
-		if !strings.Contains(found, want) {
-			t.Errorf("the check does not say %q: %s", want, found)
-		}
-	}
 	calls := c.call("node1")
 	since := calls.calm(time.Second)
-	c.start("node1", c.next)
-	c.shows("swarm level", newestLevel)
+	c.upgradeHeld("node1")
 	c.hasProblem("without a rule: 8080/tcp of old")
 	c.hasProblem("meshctl swarm update --metadata restricted")
 	calls.none(since)

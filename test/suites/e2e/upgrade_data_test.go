@@ -5,14 +5,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshd/meshd/test/support/need"
+	"github.com/meshd/meshd/test/support/long"
 )
 
-// TestUpgradeAdoptsData upgrades the last release under services whose data that does not protect.
+// TestUpgradeAdoptsData upgrades release 0.7 under services whose data that does not protect.
 func TestUpgradeAdoptsData(t *testing.T) {
+	long.Only(t)
 	requireMachine(t)
 	dir := t.TempDir()
-	c := upEarlier(t, "e2eupdata", need.LastRelease(t), "--nodes", "2", "--managers", "1")
+	c := upEarlier(t, "e2eupdata", levelFourRelease, "--nodes", "2", "--managers", "1")
 	nodes := []string{"node1", "node2"}
 	c.makeImages()
 	c.mesh("node1", "volume", "target", "set", t.TempDir())
@@ -24,17 +25,8 @@ func TestUpgradeAdoptsData(t *testing.T) {
 	anonymous := c.mustDocker("node2", "volume", "ls", "--quiet", "--filter", "label=com.docker.volume.anonymous")
 	c.writeNote("node2", anonymous, "from before")
 
-	found := c.risks().String()
-	for _, name := range []string{"db", "bound", "split"} {
-		if !strings.Contains(found, "service "+name+" will wait for its node") {
-			t.Errorf("the check does not name %s: %s", name, found)
-		}
-	}
 	containers := c.containers(nodes)
-	for _, node := range nodes {
-		c.start(node, c.next)
-	}
-	c.shows("swarm level", newestLevel)
+	c.upgradeHeld(nodes...)
 	c.shows("volume ls --all-nodes --format {{.Name}}", "bound.bind-mounts db.1.at.data")
 	c.shows("problem ls", "volume split is split")
 	c.reads("db", "from before")

@@ -33,7 +33,7 @@ type releaseDrill struct {
 var drillEnds = []string{"node2", "node4"}
 
 // TestUpgradeLastRelease upgrades a cluster of the release in test/last-release node by node under load, goes back while the level is held,
-// and upgrades again. On the way, a leader of each version serves nodes of the other, and at the end the nodes switch to encryption.
+// and upgrades again. On the way, a leader of each version serves nodes of the other. The nodes encrypt all the time.
 func TestUpgradeLastRelease(t *testing.T) {
 	requireMachine(t)
 	d := upLastRelease(t)
@@ -45,37 +45,33 @@ func TestUpgradeLastRelease(t *testing.T) {
 	d.shows("swarm level --hold", "held")
 	checkCalls := d.load()
 	containers, backups, before := d.containers(nodes), d.backups("db"), d.storedObjects()
+	tap := d.wiretap()
 
 	d.install(d.next, "node2")
 	d.closePort("node2", "7001")
 	d.closePort("node1", "7002")
 	d.install(d.next, "node3", "node4")
 	d.checkLeader(d.old, "early")
+	d.checkEncrypted(tap, "under a leader of the last release")
 	d.install(d.next, "node1")
 	d.shows("swarm level", fmt.Sprintf("Level: %d Supported: %d Held by: administrator", store.Floor, store.Capability))
+	d.checkEncrypted(tap, "while the level is held")
 
 	d.install(d.old, "node4", "node2")
 	d.checkLeader(d.next, "late")
+	d.checkEncrypted(tap, "between nodes of the last release under a new leader")
 	d.install(d.old, "node3", "node1")
 	d.mustDocker("node1", "config", "create", "written-after-going-back", d.root)
 	d.checkFeatures("kept")
+	d.checkEncrypted(tap, "after going back")
 
-	tap := d.wiretap()
-	if !d.isReadable(tap) {
-		t.Error("the nodes encrypt before the level has risen")
-	}
 	d.shows("swarm level --release", "released")
 	d.install(d.next, "node2", "node3")
 	d.showsOn("node2", "swarm level", fmt.Sprintf("Level: %d", store.Floor))
 	d.install(d.next, "node1", "node4")
 	d.shows("swarm level", newestLevel)
 	d.mesh("node1", "policy", "wait")
-	d.eventually("the nodes encrypt", func() error {
-		if d.isReadable(tap) {
-			return errors.New("a request is readable")
-		}
-		return nil
-	})
+	d.checkEncrypted(tap, "at the new level")
 	d.checkFeatures("kept")
 	checkCalls()
 
@@ -129,8 +125,8 @@ func TestUpgradeTooOldWorker(t *testing.T) {
 	c.running("node1", "web", 1)
 }
 
-// tooOldRelease is 0.6, which reports the same capability as 0.7.
-const tooOldRelease = "8e442f27"
+// tooOldRelease is the release before the last one.
+const tooOldRelease = levelFourRelease
 
 // install restarts nodes with a build of meshd, one after the other.
 func (d releaseDrill) install(meshd string, nodes ...string) {
@@ -207,14 +203,18 @@ func (d releaseDrill) checkFeatures(name string) {
 	}
 }
 
-// isReadable reports whether a request between the drillEnds is readable, be it between tasks or to a published port.
-func (d releaseDrill) isReadable(tap *wiretap) bool {
-	before := tap.readable.Load()
+// checkEncrypted fails the test if a request between the drillEnds is readable, be it between tasks or to a published port.
+func (d releaseDrill) checkEncrypted(tap *wiretap, when string) {
+	d.t.Helper()
+	all, readable := tap.all.Load(), tap.readable.Load()
 	for _, node := range drillEnds {
 		d.check(failure(d.in(d.taskOf("caller", node), "sample", "get", "-n", "10", "http://web:8080/?"+marker)))
 		d.check(failure(d.on(node, d.bin+"/sample", "get", "-n", "10", "http://"+d.address(node)+":8080/?"+marker)))
 	}
-	return tap.readable.Load() > before
+	all, readable = tap.all.Load()-all, tap.readable.Load()-readable
+	if all == 0 || readable > 0 {
+		d.t.Errorf("%s: %d of %d packets are readable, want some packets and none readable", when, readable, all)
+	}
 }
 
 // partner returns the address of the server on the lab's client machine.

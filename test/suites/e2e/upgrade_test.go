@@ -24,6 +24,9 @@ var newestLevel, newestCapability = fmt.Sprint("Level: ", store.Capability), fmt
 // levelOneRelease is 0.2, the last release whose nodes report no capability.
 const levelOneRelease = "8b1f74e5"
 
+// levelFourRelease is 0.7, the last release whose clusters need the migrations of level 5.
+const levelFourRelease = "6ced62d0"
+
 // buildRelease builds the daemons of a commit of this repository, unless they exist, and returns the path of meshd.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
@@ -72,6 +75,24 @@ func (c *upgraded) upgradeStopped(nodes ...string) {
 	}
 	c.eventually("all nodes are ready", func() error { return readyNodes(c.cluster, "node1", len(nodes)) })
 	c.shows("swarm level", newestLevel)
+}
+
+// upgradeHeld takes the running nodes of levelFourRelease through the last release to the present version, while the level is held. So
+// the present version makes the migrations of level 5.
+func (c *upgraded) upgradeHeld(nodes ...string) {
+	c.t.Helper()
+	c.shows("swarm level --hold", "held")
+	last := buildRelease(c.t, need.LastRelease(c.t))
+	for _, node := range nodes {
+		c.start(node, last)
+		c.shows("node inspect "+node, fmt.Sprintf(`"mesh.capability": "%d"`, store.Floor))
+	}
+	c.shows("swarm level", "Level: 4")
+	for _, node := range nodes {
+		c.start(node, c.next)
+		c.shows("node inspect "+node, newestCapability)
+	}
+	c.shows("swarm level", fmt.Sprintf("Level: %d Supported: %d Held by: administrator", store.Floor, store.Capability))
 }
 
 // TestUpgrade stops a cluster of release 0.2, and starts the present version on its data.

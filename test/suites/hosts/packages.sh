@@ -29,13 +29,6 @@ flags() { m sed -i "s/^MESHD_FLAGS=.*/MESHD_FLAGS=\"$1\"/" /etc/default/meshd; }
 wrong_flag() { flags "--gossip-port 0" && ! m systemctl restart meshd && m journalctl -u meshd | grep 'meshd: --gossip-port 0 is not in 1-65535'; }
 runs_unit() { same "$1" "$(m realpath "$(m systemctl show --value -p FragmentPath meshd)")" && m meshctl node ls | grep 'Ready.*Leader'; }
 no_proxy() { ! m pgrep -x meshd-http; }
-daemon() { m systemctl show --value -p MainPID meshd; }
-refuses_removed_flag() {
-	local pid
-	pid=$(daemon)
-	flags "--docker-user" && ! m dpkg -i /root/meshd.deb >"$work/refusal" 2>&1 && grep 'Remove --docker-user' "$work/refusal" &&
-		same "$version" "$(m dpkg-query -W meshd | cut -f 2)" && same "$pid" "$(daemon)"
-}
 right_flag() { flags "--log-level DEBUG" && within m meshctl node ls; }
 
 [ "$(id -u)" -eq 0 ] || { echo "packages.sh: machines need root" >&2; exit 1; }
@@ -71,8 +64,6 @@ follow 1 docs/api.md#over-tcp-3
 
 check "a wrong flag is named in the journal" wrong_flag
 check "meshd starts when the flag is right" right_flag
-check "the package refuses a flag that no longer exists, and changes nothing" refuses_removed_flag
-flags "--log-level DEBUG"
 
 before=$(container) file=$(socket)
 start_load

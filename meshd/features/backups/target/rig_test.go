@@ -53,7 +53,7 @@ func wantError(t testing.TB, err error, text string) {
 func newCluster(t testing.TB) *Server {
 	s, p := storetest.New()
 	c := &store.Cluster{}
-	c.ID, c.Level = store.NewID(), store.Capability
+	c.ID, c.Level = store.NewID(), store.Floor
 	storetest.Create(t, s, p, c)
 	v := New(Config{NodeID: "leader", Store: s, Proposer: p, Confirm: context.Cause, Restic: restictest.Program(t), Log: slog.New(slog.DiscardHandler)})
 	if v.secret.cost != chosenCost {

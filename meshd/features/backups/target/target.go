@@ -189,7 +189,7 @@ func (s *Server) replace(ctx context.Context, old target, t store.BackupTarget, 
 			former = append(former, old.place())
 		}
 		next.FormerTargets = former[max(len(former)-maxFormer, 0):]
-		t.Daily = tx.Level() >= store.Capability
+		t.Daily = true
 		if next.BackupTarget = &t; t.ID == "" {
 			next.BackupTarget = nil
 		}

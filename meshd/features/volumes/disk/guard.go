@@ -124,7 +124,6 @@ func (n *Node) remnant(ctx context.Context, name string) (bool, error) {
 
 // Report implements agent.Volumes. It leaves out remnants, which would attract tasks.
 func (n *Node) Report(ctx context.Context, all []protocol.Volume) (out protocol.VolumeReport, err error) {
-	flagFor07(&out)
 	for _, v := range all {
 		if inode(n.shareNote(ctx, v.Name)) != 0 { // or the empty directory would be recorded as the data
 			v.Remote, v.Share = true, true

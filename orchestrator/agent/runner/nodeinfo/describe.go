@@ -180,7 +180,6 @@ func describe(i system.Info, plugins []swarm.PluginDescription) swarm.NodeDescri
 	add(placement.VolumePlugin, i.Plugins.Volume)
 	// Overlay networks are provided by meshd, whatever plugins the engine has.
 	add("Network", append(slices.Clone(i.Plugins.Network), "overlay"))
-	add("Mesh", featuresFor07)
 	for lack, has := range map[capability.Capability]bool{
 		capability.NoMemoryLimit: i.MemoryLimit, capability.NoCPULimit: i.CPUCfsQuota, capability.NoProcessLimit: i.PidsLimit,
 	} {

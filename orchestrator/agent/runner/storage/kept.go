@@ -128,7 +128,7 @@ func (st *Store) RemoveContainer(ctx context.Context, id string, force bool) err
 	if st.BeforeRemove != nil {
 		st.BeforeRemove(ctx, id, c.Config.Labels)
 	}
-	_, err = st.Engine.API().ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: force, RemoveVolumes: !st.sparedIn07(c)})
+	_, err = st.Engine.API().ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: force, RemoveVolumes: !hasStrayData(c)})
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ import (
 type Store struct {
 	Engine *engine.Client
 	Info   *nodeinfo.Describer
-	// AdoptionDir has the records of the anonymous volumes that kept ones have adopted, and SparedDir those of release07.go.
+	// AdoptionDir has the records of the anonymous volumes that kept ones have adopted, and SparedDir those of SparedVolumes.
 	AdoptionDir, SparedDir string
 	// MemoryDir has the secrets and configs of tasks.
 	MemoryDir string

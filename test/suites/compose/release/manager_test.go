@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/meshd/features/compose/composeapi"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 type keys = map[string]any
@@ -50,7 +51,7 @@ func (m *manager) respond(path string, body keys) any {
 	case path == "info":
 		return keys{"Swarm": keys{"ControlAvailable": true, "LocalNodeState": "active"}}
 	case path == "nodes":
-		description := keys{"Engine": keys{"Labels": keys{"mesh.capability": "4"}}}
+		description := keys{"Engine": keys{"Labels": keys{"mesh.capability": fmt.Sprint(store.Floor)}}}
 		return []keys{{"ID": "here", "Description": description}, {"ID": "there", "Description": description}}
 	case path == "mesh/volumes":
 		return []keys{}

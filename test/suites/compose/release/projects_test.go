@@ -47,8 +47,8 @@ func settings(t *testing.T) (all []setting, format3 int) {
 	}
 	add := func(table string, path func(key []string) []string) {
 		for line := range strings.Lines(table) {
-			restricts := strings.HasSuffix(line, "| refused\n") || strings.HasPrefix(line, "network_mode | none") // 0.7 has ignored these
-			if cells := strings.Split(line, " |"); len(cells) > 2 && cells[0] != "build" && !restricts {
+			refused := strings.HasSuffix(line, "| refused\n")
+			if cells := strings.Split(line, " |"); len(cells) > 2 && cells[0] != "build" && !refused {
 				all = append(all, setting{path(strings.Split(cells[0], ".")), cells[1]})
 			}
 		}

@@ -1,7 +1,5 @@
 package storage
 
-// This file has what a cluster of release 0.7 still needs. Release 0.9 deletes it.
-
 import (
 	"path/filepath"
 	"slices"
@@ -14,9 +12,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/kept"
 )
 
-// sparedIn07 reports whether release 0.7 keeps the anonymous volumes of a container: one has data, and another mount seems meant for that.
-// No volume is adopted while the level is held, nor that of a task which has ended before.
-func (st *Store) sparedIn07(c container.InspectResponse) bool {
+// hasStrayData reports whether an anonymous volume of a container has data, and another mount seems meant for that data. Such a volume
+// was never adopted, for example because its task ended before the cluster had level 5. It may be the only copy.
+func hasStrayData(c container.InspectResponse) bool {
 	stray := func(m mount.Mount) bool {
 		_, isKept := kept.Parse(m.Source)
 		return !isKept && !m.ReadOnly && (m.Type == mount.TypeVolume && m.Source != "" || kept.MayBindData(m))
@@ -30,7 +28,7 @@ func (st *Store) sparedIn07(c container.InspectResponse) bool {
 	return false
 }
 
-// SparedVolumes returns the names of the anonymous volumes that release 0.7 has kept for their data. A prune still spares them.
+// SparedVolumes returns the names of the anonymous volumes that releases up to 0.7 have kept for their data. A prune still spares them.
 func (st *Store) SparedVolumes() (names []string) {
 	files, _ := filepath.Glob(filepath.Join(st.SparedDir, "*.json")) // the pattern is valid
 	for _, file := range files {
