@@ -262,7 +262,7 @@ func (d releaseDrill) deploy() {
 	d.mustDocker("node1", "network", "create", "--driver", "overlay", "net")
 	d.mustDocker("node1", "secret", "create", "password", temporary(d.t, "sesame"))
 	services := map[string]string{
-		"web": "--secret password -p 8080:8080 -l mesh.allow.from=caller -l mesh.http.port=8080 " +
+		"web": "--secret password -p 8080:8080 -l mesh.allow.from=caller,outside:8080 -l mesh.http.port=8080 " +
 			"-l mesh.http.host=" + upgradedHost + " -l mesh.http.plain.tls=off -l mesh.http.plain.host=" + d.floating,
 		"caller": "-l mesh.allow.to=web",
 		"sticky": "-p 8081:8080 -l mesh.lb.affinity=10m",
