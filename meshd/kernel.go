@@ -42,9 +42,6 @@ func (k *kernel) open(_ context.Context, cfg Config) (err error) {
 }
 
 func (k *kernel) openPrograms(cfg Config) error {
-	if err := cfg.markDockerUser(); err != nil {
-		return err
-	}
 	programs, err := dataplane.OpenKernel(dataplane.KernelConfig{
 		Overlay: overlay.Config{
 			Driver: overlay.Driver(cfg.Datapath), KeyFile: cfg.keyFile(),

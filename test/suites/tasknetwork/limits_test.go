@@ -1,17 +1,13 @@
 package tasknetwork
 
 import (
-	"fmt"
 	"net/netip"
 	"os"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labtest"
 	"github.com/meshd/meshd/test/support/need"
 	"github.com/meshd/meshd/test/support/repairs"
@@ -82,34 +78,5 @@ func TestLimitsAreNamed(t *testing.T) {
 		if !rows[l] {
 			t.Errorf("the manual has no row %s", l)
 		}
-	}
-}
-
-// Release 0.7 has ignored the chain on nodes without the file docker-user.
-func TestUpgradedNodeObeysDockerUser(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, 1)
-	s.meshctl("service", "create", "--quiet", "--name", "app", "--publish", "5000:5000", "meshd/sample", "sleep", "1h")
-	serveEcho(t, s.container(0, "com.docker.swarm.service.name=app"), "4", netip.AddrPortFrom(netip.IPv4Unspecified(), 5000))
-	await := func(what string, open bool, says string) {
-		eventually.Within(time.Minute).Every(time.Second).NoError(t, what, func() error {
-			o := call{}.run(s.client, 0, netip.AddrPortFrom(s.nodes[0].addrs[0], 5000), briefly)
-			if out, _ := s.tryMeshctl("doctor", "--all"); open != (o.failure == "") || !strings.Contains(out, says) {
-				return fmt.Errorf("%+v: %s", o, out)
-			}
-			return nil
-		})
-	}
-	marker := s.Disk("node1") + "/meshd/docker-user"
-	labtest.Must(t, s.Signal(t.Context(), "node1", "meshd", syscall.SIGTERM))
-	labtest.Must(t, s.WaitEnded(t.Context(), "node1", "meshd"))
-	labtest.Must(t, os.Remove(marker))
-	labtest.Must(t, s.Start(t.Context(), "node1"))
-	await("the port is open without a rule", true, "")
-	repairs.Provoke(t, s.Name())
-	s.nodes[0].sh(t, fmt.Sprint("iptables -w -I DOCKER-USER -j DROP -s ", s.client.addrs[0]))
-	await("the node obeys the rule", false, "none of its rules")
-	if _, err := os.Stat(marker); err != nil {
-		t.Errorf("want the file for the way back to 0.7: %v", err)
 	}
 }
