@@ -47,9 +47,6 @@ func Load(dir string) (*Datapath, error) {
 	if err := d.takeOver(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
-	if err := unpinHooks(dir); err != nil {
-		return nil, errors.Join(err, d.Close())
-	}
 	return d, nil
 }
 

@@ -1,7 +1,6 @@
 package datapath
 
 import (
-	"errors"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -153,19 +152,4 @@ func TestPolicySurvivesAnotherLayout(t *testing.T) {
 	addContainers(t, d)
 	expect(t, "from a container", d.obj.FromContainer, syn, atOut)
 	expect(t, "from the stack", d.obj.FromStack, syn, atIn)
-}
-
-// Release 0.7 leaves its load balancer in both arrays.
-func TestBalancerOutlastsItsCopy(t *testing.T) {
-	d, dir := loaded(t)
-	addContainers(t, d)
-	hooks, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 8})
-	check(t, err)
-	path, balancer := filepath.Join(dir, "mesh_hooks"), stub(t, atBalancer)
-	check(t, errors.Join(hooks.Pin(path), hooks.Put(uint32(0), balancer), d.obj.MeshStages.Put(uint32(0), balancer), hooks.Close()))
-	d = reload(t, d)
-	expect(t, "from a container", d.obj.FromContainer, syn, atBalancer)
-	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("want no pinned copy, got %v", err)
-	}
 }

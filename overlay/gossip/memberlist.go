@@ -79,7 +79,7 @@ func (d delegate) NodeMeta(int) []byte {
 	if d.leaving.Load() {
 		return []byte(leavingMeta)
 	}
-	return []byte(watchingMeta)
+	return nil
 }
 
 // NotifyMsg implements memberlist.Delegate. A message is the ID of a node that missed the sender's probe.

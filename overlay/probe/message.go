@@ -88,7 +88,7 @@ func (m message) appendTo(b []byte, length int) []byte {
 }
 
 func parseMessage(packet []byte) (m message, ok bool) {
-	const length = 51
+	const length = 60
 	b, ok := bytes.CutPrefix(packet, []byte(magic))
 	if !ok || len(b) < length {
 		return m, false
@@ -98,9 +98,7 @@ func parseMessage(packet []byte) (m message, ok bool) {
 	m = message{
 		from: addr(0), size: int(number(16)), shape: shape(b[20]), to: addr(21),
 		withTCP: b[37] == 1, role: role(b[38]), exchange: number(39), serial: number(43), length: int(number(47)),
-	}
-	if len(b) >= length+9 { // messages of release 0.7 end before
-		m.encrypts, m.held = b[length] == 1, time.Duration(binary.BigEndian.Uint64(b[length+1:]))
+		encrypts: b[51] == 1, held: time.Duration(binary.BigEndian.Uint64(b[52:])),
 	}
 	return m, m.shape < shapes
 }

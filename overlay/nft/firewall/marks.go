@@ -101,15 +101,15 @@ func (w *marksWriter) outgoing() *nftables.Chain {
 }
 
 // readMarks returns the comment that all rules of a table share, and their number. there says that the table exists. The comment is empty
-// if the rules have different ones, or if formerMarkIn has rules. further names the chains that only this table has.
+// if the rules have different ones. further names the chains that only this table has.
 func readMarks(name string, further ...string) (comment string, rules int, there bool, err error) {
-	found, err := table.Comments(name, table.INet, append([]string{formerMarkIn, markIn, unmarkIn, markOut, unmarkOut}, further...)...)
+	found, err := table.Comments(name, table.INet, append([]string{markIn, unmarkIn, markOut, unmarkOut}, further...)...)
 	if found == nil {
 		return "", 0, false, err
 	}
 	comments := slices.Concat(found...)
 	rules = len(comments)
-	if len(found[0]) > 0 || len(slices.Compact(comments)) != 1 {
+	if len(slices.Compact(comments)) != 1 {
 		return "", rules, true, nil
 	}
 	return comments[0], rules, true, nil

@@ -11,14 +11,14 @@ import (
 	"github.com/meshd/meshd/overlay/nft/table"
 )
 
-// addFormerChain gives a table the chain of version 0.7, with the rules of markIn.
+// addFormerChain gives a table a chain that only another version has, with the rules of markIn.
 func (f *firewall) addFormerChain(name string) {
 	f.t.Helper()
 	err := table.Change("former chain", func(c *nftables.Conn) error {
 		t := &nftables.Table{Name: name, Family: table.INet}
 		current := &nftables.Chain{Name: markIn, Table: t}
 		rules, err := c.GetRules(t, current)
-		former := table.AddBase(c, t, formerMarkIn, nftables.ChainTypeFilter, nftables.ChainHookInput, beforeFilters)
+		former := table.AddBase(c, t, "mark", nftables.ChainTypeFilter, nftables.ChainHookInput, beforeFilters)
 		for _, r := range rules {
 			c.AddRule(&nftables.Rule{Table: t, Chain: former, Exprs: r.Exprs, UserData: r.UserData})
 		}

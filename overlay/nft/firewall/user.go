@@ -26,6 +26,8 @@ const (
 	bothMarks = userMark | openMark
 	// callComment identifies our rule in INPUT.
 	callComment = "meshd-user-chain"
+	// formerCallComment is that of releases up to 0.7. Their rule returns at each boot if a user has saved it with iptables-save.
+	formerCallComment = "meshd-published"
 	// userComment changes whenever the rules of UserTable do, so that those of another version are replaced.
 	userComment = "DOCKER-USER, 2"
 )
