@@ -87,7 +87,7 @@ func tryBridge(k *linuxKernel) error {
 func trialState() State {
 	self, peer := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
 	return State{
-		Local: self, VXLANPort: defaultVXLANPort, Peers: []Peer{{ID: "peer", Addr: peer}},
+		Local: self, VXLANPort: defaultVXLANPort, Peers: []Peer{{ID: "peer", Addr: peer, Protection: ProtectionTrusted}},
 		Networks: []Network{
 			{ID: "mesh", VNI: 1, Mesh: true, Subnets: []netip.Prefix{netip.MustParsePrefix("198.51.100.0/25")}, Gateways: []netip.Addr{netip.MustParseAddr("198.51.100.1")}},
 			{ID: "user", VNI: 2, Subnets: []netip.Prefix{netip.MustParsePrefix("198.51.100.128/25")}},

@@ -124,7 +124,7 @@ func egressHops(s State, host hostInfo, driver Driver) map[netip.Addr]link.Hop {
 		hop := host.tunnelTo(s, p, mesh.VNI)
 		hop.MTU = mtu
 		if mesh.encrypted() {
-			hop.From, hop.Node = insideEnds(s, p)
+			hop.From, hop.Node = insideAddr(s.ID), insideAddr(p.ID)
 		}
 		out[p.Addr] = hop
 	}

@@ -166,7 +166,7 @@ func (s State) needsWireGuard() bool {
 // needsInside reports whether the node needs its address inside WireGuard.
 func (s State) needsInside() bool {
 	encrypts := s.mesh().encrypted()
-	return slices.ContainsFunc(s.Peers, func(p Peer) bool { return p.pair.usesWireGuard() || encrypts && p.Protection != ProtectionKept })
+	return slices.ContainsFunc(s.Peers, func(p Peer) bool { return encrypts || p.pair.usesWireGuard() })
 }
 
 // wantDevices returns the WireGuard devices that s requires.

@@ -20,9 +20,9 @@ import (
 	"github.com/meshd/meshd/test/support/eventually"
 )
 
-// wireGuardPeer returns a peer with keys of the given epochs.
+// wireGuardPeer returns a trusted peer with keys of the given epochs.
 func wireGuardPeer(addr string, epochs ...uint64) Peer {
-	p := Peer{Addr: netip.MustParseAddr(addr)}
+	p := Peer{Addr: netip.MustParseAddr(addr), Protection: ProtectionTrusted}
 	for _, e := range epochs {
 		p.Keys = append(p.Keys, wireguard.PublicKey{Epoch: e, Key: wireguard.Key{byte(e), p.Addr.As4()[3]}, Port: 51820})
 	}
@@ -134,7 +134,7 @@ func TestWireGuardDevices(t *testing.T) {
 // address of the peer.
 func TestEncryptedMeshNetwork(t *testing.T) {
 	peer := wireGuardPeer("192.0.2.2", 1)
-	peer.ID, peer.Protection = "b", ProtectionTrusted
+	peer.ID = "b"
 	mesh := meshNetwork()
 	mesh.Transport = TransportWireGuard
 	task := netip.MustParseAddr("10.255.0.9")
@@ -167,6 +167,34 @@ func TestEncryptedMeshNetwork(t *testing.T) {
 	f := hostInfo{mtu: 1500, paths: map[netip.Addr]link.Path{peer.Addr: {MTU: 1500}}}
 	if got, limit := innerMTU(s, f, mesh), tunnelLimit(s, f); got != 1500-60-50 || limit != 0 {
 		t.Errorf("MTU %d, limit %d", got, limit)
+	}
+}
+
+// While a pair switches to encryption, the mesh network uses IPv4 inside WireGuard. A peer of release 0.8 uses IPv6 then.
+func TestEncryptedMeshNetworkOfSwitchingPair(t *testing.T) {
+	peer := wireGuardPeer("192.0.2.2", 1)
+	peer.ID = "b"
+	mesh := meshNetwork()
+	mesh.Transport = TransportWireGuard
+	s := State{ID: "a", Local: netip.MustParseAddr("192.0.2.1"), KeyEpoch: 1, Networks: []Network{mesh}}
+	k := newFake()
+	o := overlayOn(k)
+	for _, protection := range []Protection{ProtectionTrusted, ProtectionEncrypted} {
+		s.Peers = []Peer{peer}
+		s.Peers[0].Protection = protection
+		if err := o.Set(s); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if p := o.pairs.byID["b"]; p.Encrypts || !p.Switching {
+		t.Fatalf("the pair is %+v, want one that begins to switch", p)
+	}
+	node := datapath.AddrOf(peer.Addr)
+	if got, want := k.held[object.Cipher{Addr: node}], (datapath.Cipher{Ifindex: 101, Inside: datapath.AddrOf(insideAddr("b"))}); got != want {
+		t.Errorf("the node sends to %v, want %v", got, want)
+	}
+	if got := k.held[object.Inside{Addr: datapath.AddrOf(insideAddr6("b"))}]; HasIPv6() && got != node {
+		t.Errorf("the peer's IPv6 address stands for %v, want %v", got, node)
 	}
 }
 

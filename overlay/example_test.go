@@ -27,7 +27,7 @@ func Example() {
 	err = node.Set(overlay.State{
 		ID:        "node1",
 		Local:     netip.MustParseAddr("192.0.2.1"),
-		Peers:     []overlay.Peer{{ID: "node2", Addr: peer}},
+		Peers:     []overlay.Peer{{ID: "node2", Addr: peer, Protection: overlay.ProtectionTrusted}},
 		Networks:  []overlay.Network{{ID: "front", VNI: vni, Subnets: []netip.Prefix{own.Masked()}}},
 		Endpoints: []overlay.Endpoint{{VNI: vni, Addr: remote, Node: peer}},
 	})

@@ -38,7 +38,7 @@ func innerMTU(s State, host hostInfo, n Network) int {
 // tunnelLimit is Overlay.TunnelLimit.
 func tunnelLimit(s State, host hostInfo) int {
 	n := s.mesh()
-	overIPv6 := func(p Peer) bool { return n.inside(p) && p.sendsInside6() || !n.inside(p) && is6(p.Addr) }
+	overIPv6 := func(p Peer) bool { return !n.inside(p) && is6(p.Addr) }
 	if !slices.ContainsFunc(s.Peers, overIPv6) {
 		return 0
 	}
@@ -74,8 +74,6 @@ func (h hostInfo) overhead(n Network, p Peer) int {
 	switch {
 	case n.bare(p):
 		return p.wireGuardOverhead()
-	case n.inside(p) && p.sendsInside6():
-		return p.wireGuardOverhead() + vxlanOverhead(netip.IPv6Unspecified())
 	case n.inside(p):
 		return p.wireGuardOverhead() + vxlanOverhead(netip.IPv4Unspecified())
 	case n.tunnelled() || !h.direct(p) || is6(p.Addr) && n.hasRouter(): // routed packets take the tunnel, which fragments only over IPv4

@@ -85,7 +85,8 @@ func TestUnreachablePeer(t *testing.T) {
 		b := l.nodes[1].container().join(userNetwork(1), "10.0.1.3")
 		s := l.stateOf(l.nodes[0], []*container{a, b})
 		for i := range 3 {
-			s.Peers = append(s.Peers, Peer{ID: fmt.Sprint("away", i), Addr: netip.MustParseAddr(fmt.Sprint("203.0.113.", i+1))})
+			addr := netip.MustParseAddr(fmt.Sprint("203.0.113.", i+1))
+			s.Peers = append(s.Peers, Peer{ID: fmt.Sprint("away", i), Addr: addr, Protection: ProtectionTrusted})
 		}
 		l.nodes[1].ask(request{Op: "set", State: l.stateOf(l.nodes[1], []*container{a, b})})
 		l.nodes[0].ask(request{Op: "set", State: s})

@@ -151,7 +151,7 @@ func overlayOn(k kernel) *Overlay {
 }
 
 func onePeer(addr string) State {
-	return State{Peers: []Peer{{Addr: netip.MustParseAddr(addr)}}, Networks: []Network{meshNetwork()}}
+	return State{Peers: []Peer{{Addr: netip.MustParseAddr(addr), Protection: ProtectionTrusted}}, Networks: []Network{meshNetwork()}}
 }
 
 func peerAt(addr string) object.Key {

@@ -23,12 +23,10 @@ type Protection string
 
 // The protections.
 const (
-	// ProtectionKept leaves the two nodes as they are, and unencrypted at first. It is for release 0.7, which cannot switch.
-	ProtectionKept Protection = ""
+	// ProtectionEncrypted needs encryption, and is the default. Two nodes that have had none switch when probes pass through WireGuard.
+	ProtectionEncrypted Protection = ""
 	// ProtectionTrusted needs no encryption.
 	ProtectionTrusted Protection = "trusted"
-	// ProtectionEncrypted needs it. Two nodes that have had none switch when probes pass through WireGuard.
-	ProtectionEncrypted Protection = "encrypted"
 	// ProtectionOutbound needs it at once, because one of the nodes cannot be called. See also Overlay.Unreached.
 	ProtectionOutbound Protection = "outbound"
 )
@@ -56,14 +54,14 @@ type pairs struct {
 	// path is empty if they are not stored.
 	path string
 	byID map[string]pair
-	// upgraded says that release 0.7 has run on this node, and that no state has come since.
+	// upgraded says that the files are from before release 0.8, whose pairs were not encrypted, and that no state has come since.
 	upgraded bool
 	// unsaved is the error that kept byID from being stored, or nil.
 	unsaved error
 }
 
-// openPairs reads the file beside the keys. A node with keys but no such file comes from release 0.7. A damaged file counts as empty,
-// which encrypts.
+// openPairs reads the file beside the keys. Releases before 0.8 have stored only keys. Their nodes switch like any other
+// unencrypted pair, since a firewall may still block WireGuard. A damaged file counts as empty, which encrypts.
 func openPairs(keyFile string, hasKeys bool) pairs {
 	if keyFile == "" {
 		return pairs{}
@@ -93,7 +91,6 @@ func (ps *pairs) pairWith(local netip.Addr, p Peer) pair {
 	next, want := pair{Local: local, Addr: p.Addr, Encrypts: old.Encrypts, Switching: old.Switching}, p.wantsEncryption()
 	moved := old.Local != local || old.Addr != p.Addr // plain text was allowed only between the former addresses
 	switch {
-	case p.Protection == ProtectionKept:
 	case !known, want && moved, p.Protection == ProtectionOutbound:
 		next.Encrypts, next.Switching = want, false
 	case old.Encrypts != want:
@@ -125,7 +122,7 @@ func (ps *pairs) remember(s State) {
 // switchingLinks returns the links that pairs are switching to.
 func switchingLinks(s State) (links []Link) {
 	for _, p := range s.Peers {
-		if p.pair.Switching && p.Protection != ProtectionKept && !p.Down {
+		if p.pair.Switching && !p.Down {
 			links = append(links, Link{Peer: p.Addr.WithZone(""), Encrypted: p.wantsEncryption()})
 		}
 	}

@@ -104,7 +104,8 @@ func TestPath(t *testing.T) {
 	o := overlayOn(wayKernel{k})
 	at := netip.MustParseAddr
 	s := State{
-		Local: at("198.18.0.1"), Peers: []Peer{{Addr: at("198.18.0.2")}}, Networks: []Network{meshNetwork(), userNetwork(1)},
+		Local: at("198.18.0.1"), Peers: []Peer{{Addr: at("198.18.0.2"), Protection: ProtectionTrusted}},
+		Networks:  []Network{meshNetwork(), userNetwork(1)},
 		Endpoints: []Endpoint{{VNI: 4097, Addr: at("10.0.1.4"), Node: at("198.18.0.2")}},
 	}
 	if err := o.Set(s); err != nil {

@@ -162,7 +162,7 @@ func (h hostInfo) tunnelTo(s State, p Peer, vni uint32) link.Hop {
 	hop := link.Hop{Ifindex: h.tunnel, Node: tunnelAddr(p.Addr), VNI: vni}
 	switch {
 	case p.pair.Encrypts:
-		hop.From, hop.Node = insideEnds(s, p)
+		hop.From, hop.Node = insideAddr(s.ID), insideAddr(p.ID)
 	case h.source.BitLen() == p.Addr.BitLen():
 		hop.From = h.source
 	}

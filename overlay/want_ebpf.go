@@ -176,7 +176,7 @@ func switchOn(w object.Set, switches uint32) {
 	w[object.Switches{}] = others | switches
 }
 
-// wantEncryption adds the objects that route packets into and out of WireGuard devices. It follows wantInside.
+// wantEncryption adds the objects that route packets into and out of WireGuard devices.
 func wantEncryption(w object.Set, s State, host hostInfo) {
 	for _, n := range s.Networks {
 		switch {
@@ -197,14 +197,11 @@ func wantEncryption(w object.Set, s State, host hostInfo) {
 		}
 		c, node := datapath.Cipher{Ifindex: uint32(ifindex)}, datapath.AddrOf(p.Addr)
 		if inside {
-			w[object.Inside{Addr: datapath.AddrOf(insideAddr(p.ID))}] = node
+			c.Inside = datapath.AddrOf(insideAddr(p.ID))
+			w[object.Inside{Addr: c.Inside}] = node
 		}
 		if inside6 {
-			w[object.Inside{Addr: datapath.AddrOf(insideAddr6(p.ID))}] = node
-			w[object.InsideRoute{To: insideAddr6(p.ID)}] = link.Route{Ifindex: ifindex, Source: insideAddr6(s.ID)}
-		}
-		if _, to := insideEnds(s, p); w[object.InsideRoute{To: to}] != nil {
-			c.Inside = datapath.AddrOf(to)
+			wantInside6(w, s, p, ifindex)
 		}
 		w[object.Cipher{Addr: node}] = c
 	}

@@ -37,14 +37,10 @@ func peers(in Input, nodes map[string]node) (out []overlay.Peer) {
 
 func protection(e protocol.Encryption, self, peer protocol.Node) overlay.Protection {
 	switch {
-	case peer.Old:
-		return overlay.ProtectionKept
-	case e.Trusts(self, peer) && e.Pairs:
+	case e.Trusts(self, peer):
 		return overlay.ProtectionTrusted
 	case self.NAT == protocol.NATOutbound || peer.NAT == protocol.NATOutbound:
 		return overlay.ProtectionOutbound
-	case !e.Pairs:
-		return overlay.ProtectionKept
 	}
 	return overlay.ProtectionEncrypted
 }

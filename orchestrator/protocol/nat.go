@@ -56,7 +56,7 @@ func (e Encryption) Trusts(a, b Node) bool {
 // GossipAddr returns the address at which self calls a peer for gossip and probes. It is inside WireGuard if a router may be in between,
 // which would drop such calls, or answer them itself.
 func (e Encryption) GossipAddr(self, peer Node) netip.Addr {
-	if peer.ID != self.ID && (self.NAT.Hidden() || peer.NAT.Hidden()) && !self.Old && !peer.Old && !e.Trusts(self, peer) {
+	if peer.ID != self.ID && (self.NAT.Hidden() || peer.NAT.Hidden()) && !e.Trusts(self, peer) {
 		return wellknown.InsideAddr(peer.ID)
 	}
 	return peer.DataAddr

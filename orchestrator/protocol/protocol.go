@@ -127,8 +127,9 @@ type Trust struct {
 type Encryption struct {
 	// Epoch is the current epoch, for which every node must have a key.
 	Epoch uint64
-	// Pairs says that two nodes encrypt all their packets, unless they are in one of the Trusted subnets. It is set from level 5 on.
-	Pairs   bool           `json:",omitempty"`
+	// Only nodes of 0.8 read Pairs, which is always set. Without it, they do not encrypt new pairs.
+	Pairs bool `json:",omitempty"`
+	// Trusted are the subnets within which two nodes need no encryption. All others encrypt all their packets.
 	Trusted []netip.Prefix `json:",omitempty"`
 }
 
@@ -153,8 +154,6 @@ type Node struct {
 	NAT       NAT        `json:",omitempty"`
 	// Unreached is that of the node's SessionRequest.
 	Unreached bool `json:",omitempty"`
-	// Old says that the node runs the previous release.
-	Old bool `json:",omitempty"`
 	// Source is the address that the node connects to managers from, if that is not DataAddr.
 	Source netip.Addr `json:",omitzero"`
 	// Direct says that the node accepts overlay packets without encapsulation.

@@ -32,7 +32,7 @@ func (k *Controller) snapshot() saved {
 	s := saved{k.cfg.NodeID, view{Addresses: k.addrs, GossipKeys: k.view.GossipKeys, Encryption: k.view.Encryption}, k.states, k.local}
 	for _, n := range k.view.Nodes {
 		s.View.Nodes = append(s.View.Nodes, protocol.Node{
-			ID: n.ID, DataAddr: n.DataAddr, Source: n.Source, NAT: n.NAT, Old: n.Old, Down: n.Down, Stopping: n.Stopping,
+			ID: n.ID, DataAddr: n.DataAddr, Source: n.Source, NAT: n.NAT, Down: n.Down, Stopping: n.Stopping,
 		})
 	}
 	return s

@@ -84,7 +84,7 @@ static __always_inline int for_node(struct __sk_buff *skb)
 	return (bpf_ntohl(addrs[0] & addrs[1]) >> 28) == 0xf; /* wellknown.InsidePrefix */
 }
 
-/* for_tunnel is like for_node for release 0.7, which has the tunnel in IPv6. Release 0.9 deletes it. */
+/* for_tunnel is like for_node for release 0.8, which may have the tunnel in IPv6 (overlay/release08.go). */
 static __always_inline int for_tunnel(struct __sk_buff *skb)
 {
 	struct {

@@ -30,7 +30,7 @@ func TestAnswersReturnToTheEntryNode(t *testing.T) {
 	far := l.task(home)
 	l.settle()
 	o := l.overlayOf(home)
-	o.Peers = append(o.Peers, overlay.Peer{ID: "intruder", Addr: netip.MustParseAddr(intruder)})
+	o.Peers = append(o.Peers, overlay.Peer{ID: "intruder", Addr: netip.MustParseAddr(intruder), Protection: overlay.ProtectionTrusted})
 	l.ask(home, request{Overlay: &o})
 	l.serve(far.ns, taskPort)
 	var tunnel *net.UDPConn
