@@ -41,7 +41,11 @@ var stateFiles = map[string]func(t *testing.T, r recording, path string){
 	// TestNodes opens these.
 	"membership.json": nil, "certificates": nil, "raft": nil, "agent": nil, "wireguard.json": nil, "volumes.json": nil,
 	// These hold files that containers mount, or count by their existence.
-	"resolv.conf": nil, "tasks": nil, "docker-user": nil, "had-ebpf": nil,
+	"resolv.conf": nil, "tasks": nil, "had-ebpf": nil,
+	// Only releases up to 0.7 read this one.
+	"docker-user": nil,
+	// Only a node with a real network opens this one. TestStoredPairs in package overlay has its content.
+	"pairs.json": nil,
 	// The node makes these again if it cannot read them.
 	"images": nil, "trial.json": nil,
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Records what a release stores, with its own programs, in testdata/releases/RELEASE.tar.gz. It needs root, make build, jq and python3.
 #
-#	test/suites/compat/record.sh 0.7 6ced62d0
+#	test/suites/compat/record.sh 0.8 a2d5a027
 #
 # With a third argument, the cluster begins with that revision, and its level is held there. The file's name then ends with that level.
 # Give each new kind of stored data a line in populate. Never record a release again: the file stands for the disks of its users.
@@ -112,6 +112,7 @@ populate() {
 	if [ "$level" -ge 2 ]; then populate_level_2; fi
 	if [ "$level" -ge 3 ]; then populate_level_3; fi
 	if [ "$level" -ge 4 ]; then populate_level_4; fi
+	if [ "$level" -ge 5 ]; then populate_level_5; fi
 }
 
 populate_dashboard() {
@@ -165,6 +166,19 @@ populate_level_4() {
 	meshctl device add phone --stack shop --endpoint "$(address node1)" >"$out/printed/device"
 }
 
+populate_level_5() {
+	meshctl swarm update --trusted-subnets 192.0.2.0/24 --old-ports keep # the nodes are elsewhere, and go on encrypting
+	meshctl network encrypt shop_default
+	create cache --user 0 --mount type=volume,target=/data --constraint node.hostname==node2 $image
+	await settled
+	# The next deploy names this change in the stack's history.
+	docker service update --detach --no-resolve-image --label-add owner=ann shop_app
+	(cd "$work" && meshctl stack deploy --detach=true --resolve-image never -c compose.yaml shop)
+	git -C "$work/notes" init --quiet
+	git -C "$work/notes" remote add origin https://git.example.com/acme/notes.git
+	(cd "$work/notes" && meshctl compose up -d && meshctl compose restart)
+}
+
 # login logs a job of GitLab in. The issuer is a directory on the manager's loopback address.
 login() {
 	local issuer=http://127.0.0.1:8999 key=$work/issuer.key token
@@ -194,7 +208,7 @@ report() {
 		meshctl swarm backup --unencrypted "$out/swarm.backup"
 	fi
 	for path in /swarm /nodes /services /tasks /secrets /configs /networks/{front,sealed,shop_default}'?scope=swarm' \
-		/mesh/{addresses,volume-target,volume-operations,volume-backups,policy,stacks/shop/history,channels,grants,devices} \
+		/mesh/{addresses,volume-target,volume-operations,volume-backups,policy,stacks/{shop/history,notes/origin},channels,grants,devices} \
 		/mesh/access/{credentials,trusts,api}; do
 		if response=$(get "$path"); then echo "$path $(jq -c . <<<"$response")"; fi # an earlier release lacks some
 	done >"$out/answers"

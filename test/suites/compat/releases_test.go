@@ -243,7 +243,11 @@ func (r recording) checkCluster(t *testing.T, leader, worker *machine) {
 	}
 	if r.has("swarm.backup") {
 		before := slices.DeleteFunc(stored.InBackup(t, r.read("swarm.backup")), leader.hasFile)
-		whileRunning.Check(t, before, objectsOf(t, leader.manager.Store()))
+		allowed := whileRunning
+		if slices.ContainsFunc(before, func(o stored.Object) bool { return o["channel.Attempts"] != nil }) { // its message is sent again
+			allowed.Changed = anyOf(allowed.Changed.String(), `^channel\.(Attempts|Error|Next)$`)
+		}
+		allowed.Check(t, before, objectsOf(t, leader.manager.Store()))
 	}
 	r.checkHidden(t, leader)
 	for _, m := range []*machine{leader, worker} {
