@@ -7,7 +7,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 dist=$(realpath -m "${DIST:-dist}")
-tree=$PWD formats=(deb rpm) nfpm_version=v2.49.1
+tree=$PWD formats=(deb rpm) nfpm_version=v2.49.2
 nfpm=$tree/build/nfpm/$nfpm_version/nfpm
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
