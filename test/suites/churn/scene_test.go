@@ -18,7 +18,6 @@ import (
 	"github.com/meshd/meshd/test/support/eventually"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/labtest"
-	"github.com/meshd/meshd/test/support/long"
 	"github.com/meshd/meshd/test/support/probe"
 )
 
@@ -93,7 +92,6 @@ func (s *scene) up(bin string) error {
 	})
 	var err error
 	o := lab.Options{Name: labName, Nodes: 4, Managers: 3, Meshd: filepath.Join(bin, "meshd"), Progress: os.Stderr}
-	o.Trusted = !long.Run() // four processes of wireguard-go take half a processor
 	if s.lab, err = lab.Up(s.ctx, o); err != nil {
 		return err
 	}

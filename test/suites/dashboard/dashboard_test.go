@@ -345,11 +345,11 @@ func testLinkBreaks(s *scene, p *page) {
 	}
 	p.open("nodes")
 	p.click("node2")
-	p.match("tr", `node3 ok (direct|tunnel) [\d.]+ ms 0 % 1500`)
-	nft("table inet narrow { chain in { type filter hook input priority 0; udp dport 4789 meta length > 1400 drop; }; }")
+	p.match("tr", `node3 ok encrypted [\d.]+ ms 0 % 1500`)
+	nft("table inet narrow { chain in { type filter hook input priority 0; udp dport 51820-51821 meta length > 1400 drop; }; }")
 	defer nft("delete table inet narrow")
 	eventually.Within(2*time.Minute).Every(time.Second).True(p.t, "the page explains the link", func() bool {
-		return strings.Contains(p.text(), "node2 -> node3: small packets arrive")
+		return strings.Contains(p.text(), "node2 -> node3: through WireGuard, small packets arrive")
 	})
 	p.match(".failed", "set the MTU")
 	p.match("table[aria-label^=Paths] tbody tr:first-child:has(.mark.error)", `node3 broken \w+ [\d.]+ ms 0 % 1400`)

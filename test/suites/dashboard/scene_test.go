@@ -61,7 +61,7 @@ func newScene(t *testing.T) *scene {
 func startScene(t *testing.T, managers int) *scene {
 	t.Helper()
 	s := &scene{t: t, bin: need.Path("bin"), backups: t.TempDir()}
-	o := lab.Options{Name: labName, Nodes: 3, Managers: managers, Trusted: true, Meshd: filepath.Join(s.bin, "meshd"), Progress: os.Stderr}
+	o := lab.Options{Name: labName, Nodes: 3, Managers: managers, Meshd: filepath.Join(s.bin, "meshd"), Progress: os.Stderr}
 	s.lab = labtest.Start(t, o, nil)
 	s.api = s.lab.MeshdAPI(t, "node1")
 	s.lab.LoadBuilt(t, "sample.tar")

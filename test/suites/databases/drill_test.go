@@ -18,7 +18,6 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/labtest"
-	"github.com/meshd/meshd/test/support/long"
 )
 
 const root = "../../.."
@@ -68,7 +67,6 @@ func (d *drill) start(o lab.Options, images ...string) {
 // up starts the machines, and loads the images into their engines.
 func (d *drill) up(o lab.Options) {
 	o.Nodes, o.Meshd = len(nodes), cmp.Or(o.Meshd, os.Getenv("MESHD"), root+"/bin/meshd")
-	o.Trusted = o.Trusted || !long.Run() // wireguard-go takes much of the processors
 	d.lab = labtest.Up(d.t, o)
 	d.connect()
 	d.lab.LoadBuilt(d.t, d.images...)

@@ -61,11 +61,13 @@ func TestTroubles(t *testing.T) {
 	seed := chooseSeed(t)
 	t.Logf("to repeat these troubles: -run TestTroubles -apps.seed=%d -apps.troubles=%d -apps.only=%q", seed, *troublesFlag, *onlyFlag)
 	planned := planTroubles(seed)
+	// The troubles of links look into the tunnel's packets.
+	plain := slices.ContainsFunc(planned, func(k trouble) bool { return strings.HasPrefix(k.name, "link: ") })
 	for first := range min(troubleLabs, len(planned)) {
 		t.Run(fmt.Sprint("lab", first), func(t *testing.T) {
 			t.Parallel()
 			s := &shop{drill: &drill{t: t}, calls: map[string][]call{}}
-			s.start(lab.Options{Name: fmt.Sprint("troubles", first), Managers: 1, Trusted: true}, "sample.tar", "apps/databases.tar")
+			s.start(lab.Options{Name: fmt.Sprint("troubles", first), Managers: 1, Trusted: plain}, "sample.tar", "apps/databases.tar")
 			s.install()
 			for i := first; i < len(planned); i += troubleLabs {
 				s.rng = rand.New(rand.NewPCG(seed, uint64(i)))
