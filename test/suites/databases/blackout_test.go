@@ -35,7 +35,7 @@ func TestBlackout(t *testing.T) {
 	long.Only(t)
 	need.Lab(t)
 	need.Full(t)
-	b := newBlackout(t)
+	b := newBlackout(t, primary)
 	defer func() {
 		if t.Failed() {
 			b.dump()
@@ -62,8 +62,8 @@ func TestBlackout(t *testing.T) {
 	}
 }
 
-func newBlackout(t *testing.T) *blackout {
-	b := &blackout{drill: &drill{t: t, services: []service{primary}, ledgers: t.TempDir(), nodes: map[string]node{}}}
+func newBlackout(t *testing.T, services ...service) *blackout {
+	b := &blackout{drill: &drill{t: t, services: services, ledgers: t.TempDir(), nodes: map[string]node{}, emptyStarts: map[string]string{}}}
 	name := labname.Of("blackout")
 	images, err := filepath.EvalSymlinks(t.TempDir())
 	b.must(err)
@@ -159,8 +159,19 @@ func (b *blackout) leaveAndJoin(n node) {
 	b.must(err)
 }
 
-// wantEverything checks that the cluster recovers without help, and has all that it has acknowledged. The clients need the data of a secret to log in.
+// wantEverything is wantData for a cluster that also has the site.
 func (b *blackout) wantEverything() {
+	b.wantData()
+	for _, n := range b.nodes {
+		if got := b.servedBy(n); got != b.certificate {
+			b.t.Fatalf("%s serves the certificate %s, want %s", n.Name, got, b.certificate)
+		}
+	}
+}
+
+// wantData checks that the cluster recovers without help, and has all keys and secrets that it has acknowledged. The clients need the
+// data of a secret to log in.
+func (b *blackout) wantData() {
 	b.require("all nodes are ready", b.nodesReady)
 	b.require("all services run", b.converged)
 	b.awaitWrites(b.stacks())
@@ -173,9 +184,6 @@ func (b *blackout) wantEverything() {
 			}
 			return err
 		})
-		if got := b.servedBy(n); got != b.certificate {
-			b.t.Fatalf("%s serves the certificate %s, want %s", n.Name, got, b.certificate)
-		}
 	}
 	b.t.Logf("kept %d keys and %d secrets", len(b.acknowledged()[primary.stack]), len(b.secrets))
 }

@@ -46,7 +46,11 @@
 //
 // $MESHD and $MESHCTL select other programs than those in bin.
 //
-// A power cut in a lab ends all processes of a node, but keeps the page cache. Only TestBlackout finds a missing sync: its nodes are on loop
-// devices that lose unsynced data. It cuts the power of all nodes right after joins, a leave, the first start of PostgreSQL and of a site with HTTPS, and a
-// rotation of the CA. The cluster must recover without help, with every acknowledged key, secret and certificate.
+// A power cut in a lab ends all processes of a node, but keeps the page cache. Only two tests find a missing sync, since their nodes are on
+// loop devices that lose unsynced data. They cut the power of all nodes, and the cluster must recover without help:
+//
+//   - TestDefaults sets no option of meshd. It updates a web service under load, and cuts the power while clients write to PostgreSQL.
+//     No request may fail, and no acknowledged key may be lost.
+//   - TestBlackout cuts it right after joins, a leave, the first start of PostgreSQL and of a site with HTTPS, and a rotation of the CA.
+//     The cluster must keep every acknowledged key, secret and certificate.
 package databases
