@@ -2,12 +2,13 @@
 # Runs the tests in the table "tests" with other kernels, each kernel in its own virtual machine. If this machine cannot run virtual machines, the script prints
 # why and exits with 77. If CI is set, it fails instead.
 #   run.sh test       the rows of make test-full
-#   run.sh long       all rows, and a lab with two nodes
+#   run.sh wireguard  a whole cluster with the kernel's WireGuard
+#   run.sh long       all of that, the other rows, and further labs
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 exec </dev/null
 export MESHD_TEST_LONG=1 # the rows select the cases
-target=${1:?usage: run.sh test|long}
+target=${1:?usage: run.sh test|wireguard|long}
 
 # without prints why this machine cannot run virtual machines, and exits.
 without() {
@@ -30,7 +31,7 @@ bin/vm -kernel 6.12 -processors 1 sh -c 'exit 7' 2>/dev/null
 status=$?
 [ $status -eq 7 ] || { echo "a program in the virtual machine exited with status 7, but the host received $status" >&2; exit 1; }
 
-rows=$(sed -nE "s/^(test|$target) +//p" test/programs/vm/tests | tr -s ' ')
+rows=$(sed -nE "s/^(${target/long/test|long}) +//p" test/programs/vm/tests | tr -s ' ')
 binaries=$(mktemp -d -p "$PWD/build")
 trap 'rm -rf "$binaries"' EXIT
 compile() { go test -c -vet=off -ldflags='-s -w' -o "$binaries/${1//\//_}.test" "$1" || exit 1; }
@@ -55,8 +56,12 @@ for job in "${running[@]}"; do
 	wait "$job" || failed=1
 done
 
-if [ "$target" = long ]; then
+if [ "$target" != test ]; then
 	compile ./test/suites/e2e
+	# The clock counts instructions, so that the clients can have their usual timeouts.
+	under 6.12 '-processors=1 -icount -memory=4096' './test/suites/e2e -run=TestClusterOnKernelsWireGuard' || failed=1
+fi
+if [ "$target" = long ]; then
 	# With one processor of a busy host, nodes miss their heartbeats. A browser is too slow for the real clock.
 	under 6.12 -processors=2 './test/suites/e2e -run=TestKernelsBalancer' || failed=1
 	under 6.12 '-processors=1 -icount -memory=5000' './test/suites/e2e -run=TestKernelsWireGuard' || failed=1

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/support/labname"
 	"github.com/meshd/meshd/test/support/long"
+	"github.com/meshd/meshd/test/support/need"
 )
 
 // laptop is a machine behind NAT with Debian's wg-quick.
@@ -168,10 +169,8 @@ func TestDeviceOfAUser(t *testing.T) {
 
 // TestKernelsWireGuard has the kernel's WireGuard at both ends. It is short, since it runs with an emulated processor.
 func TestKernelsWireGuard(t *testing.T) {
+	need.Kernel(t, need.WireGuard) // make test-long STEP=kernels has one
 	requireMachine(t)
-	if exec.Command("unshare", "--net", "ip", "link", "add", "type", "wireguard").Run() != nil {
-		t.Skip("make test-long STEP=kernels runs this test on a kernel with WireGuard")
-	}
 	c := up(t, labname.Of("e2ewg"), "--nodes", "1")
 	for _, image := range []string{"sample", "apps/databases"} {
 		c.must("meshctl", "lab", "load", "--name", c.name, "../../../build/"+image+".tar")

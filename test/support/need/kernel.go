@@ -23,6 +23,8 @@ var (
 	NftFib    = Feature{"the expression fib of nftables", probeRule + "fib daddr type local'"}
 	NftNumgen = Feature{"the expression numgen of nftables", probeRule + "numgen inc mod 2 0'"}
 	NftSocket = Feature{"the expression socket of nftables", probeRule + "socket transparent 1'"}
+	// WireGuard is that of the kernel. Without it, meshd starts wireguard-go.
+	WireGuard = Feature{"WireGuard", "ip link add type wireguard"}
 	// IPsecPolicies do not include ESP.
 	IPsecPolicies = Feature{"IPsec policies", "ip xfrm policy add dst 192.0.2.1 dir out"}
 	// IngressShaping is the redirection of received packets to an ifb device.
