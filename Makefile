@@ -7,7 +7,7 @@ export CGO_ENABLED := 0
 # Without paths in the programs, all checkouts and tools share Go's build cache.
 export GOFLAGS := $(filter-out -trimpath,$(shell PATH="$(PATH)" go env GOFLAGS 2>/dev/null)) -trimpath
 
-.PHONY: help demo demo-down build programs packages release sample voting-images setup check lint test test-full test-long fuzz vulncheck generate pictures go-is-there
+.PHONY: help demo demo-down build programs packages release sample voting-images setup check lint test test-full test-ci test-long fuzz vulncheck generate pictures go-is-there
 .DEFAULT_GOAL := build
 
 help:
@@ -85,6 +85,9 @@ test: go-is-there ## the tests that need no more than the demo; STEP=name runs o
 
 test-full: go-is-there ## also those with other engines and kernels, real servers and a browser; takes STEP too
 	@test/run/test.sh full $(STEP)
+
+test-ci: go-is-there ## what CI runs: make test unless it has passed, the linters, the race detector and some labs
+	@test/run/test.sh ci
 
 test-long: go-is-there ## everything else, before a release; it resumes, takes STEP too, and SHORT=1 uses few seeds
 	@test/run/long.sh $(STEP)

@@ -2,8 +2,9 @@
 # Runs make test and make test-full. No test gets a second try, and no result comes from Go's cache. build/test keeps the logs.
 #   test.sh basic                 the steps of make test
 #   test.sh full                  the same, and then what they have left out
-#   test.sh full ci               also the steps that only CI has. It continues a make test that has passed on this revision
+#   test.sh ci                    what CI runs after make test. It continues a make test that has passed on this revision
 #   test.sh basic|full STEP...    only these; "help" lists them. $ARGS goes to go test
+# A compiler takes all processors for minutes. So steps that compile never run beside tests that count lost packets or calls.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 script=test/run/test.sh results=build/test
@@ -13,12 +14,19 @@ basic_steps=(units system cluster)
 # The suite comes first, since it takes the longest.
 data_plane=(./test/suites/dataplane ./overlay/... ./ipvs/... ./dns/...)
 
-# all packages outside of the data plane
+# installs what is missing, and compiles the programs and all tests
+step_build() {
+	build_programs
+	GOGC=400 go list -export -test -deps ./... >/dev/null
+}
+# all packages outside of the data plane, with the simulation
 step_units() { tests -p $(($(nproc) + 1)) $(without_labs ./... | grep -vxFf <(go list "${data_plane[@]}")); }
 # the data plane, in the kernel
 step_system() { tests -p "$(nproc)" "${data_plane[@]}"; }
 # one real cluster of three nodes: overlay, names, virtual IP, ingress, an update and a power cut
 step_cluster() { MESHD_TEST_SETUP=basic tests "${lab_suites[@]}"; }
+# test-full: installs and builds engines, images, servers, a browser and the last release
+step_tools() { GOGC=400 make --no-print-directory tools; }
 # test-full: the tests of packages that need engines, servers or the last release
 step_servers() { each_package_of_the_rest $(without_labs ./...); }
 # test-full: whole clusters through the built binaries, with the upgrade from the last release
@@ -50,6 +58,12 @@ step_kernels() {
 	test/programs/vm/run.sh test
 	tests ./test/suites/dataplane -guests -run '^TestUnfixedKernel$'
 }
+# test-full: a whole cluster on a kernel with WireGuard, in a virtual machine
+step_wireguard() { PATH=$PWD/build/engine:$PATH test/programs/vm/run.sh wireguard; }
+# test-full: meshctl for macOS and Windows
+step_portable() { GOGC=400 DIST=$results/dist cmd/packaging/build.sh darwin/arm64 windows/amd64; }
+# CI: the part of the step tools that CI needs
+step_ci-tools() { GOGC=400 make --no-print-directory ci-tools; }
 # CI: the linters
 step_lint() { make --no-print-directory lint; }
 # CI: the race detector, where goroutines share most
@@ -61,8 +75,10 @@ step_race() {
 		./meshd/{membership,api,node,dataplane} ./meshd/features/{access,floating/...,alerts,web,web/proxy/...,web/certificates} ./dns \
 		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission/...,agent,logs/...,store,transport/tunnel,liveness}
 }
-# CI: meshctl for macOS and Windows
-step_portable() { GOGC=400 DIST=$results/dist cmd/packaging/build.sh darwin/arm64 windows/amd64; }
+# CI: the upgrade from the last release, of the step e2e
+step_upgrade() { tests ./test/suites/e2e -run '^TestUpgradeLastRelease$'; }
+# CI: with default settings, an update loses no request and PostgreSQL no write in a power cut; of the step drills
+step_defaults() { tests ./test/suites/databases -run '^TestDefaults$'; }
 # the steps leave nothing behind
 step_leftovers() { nothing_left; }
 
@@ -88,49 +104,73 @@ lane() {
 	ran+=("${@:2}")
 }
 
-# set_up installs and builds what make test (basic) or make test-full (full) needs, and tells the tests; see test/support/need.
+# build_programs installs and builds what the tests of make test need.
+build_programs() {
+	test/tools/setup.sh lab || echo "make test goes on, and skips the tests that need what is missing."
+	GOGC=400 make --no-print-directory programs bin/tally
+}
+
+# set_up runs a step without which no test can run, and tells the tests what they have (basic or full); see test/support/need.
 set_up() {
 	export MESHD_TEST_SETUP=$1
-	if [ "$1" = full ]; then
-		make --no-print-directory tools || exit
-	else
-		test/tools/setup.sh lab || echo "make test goes on, and skips the tests that need what is missing."
-		make --no-print-directory programs bin/tally || exit
-	fi
+	step "$2"
+	passed "$2" || exit
+	ran+=("$2")
 	before=${before-$(test/run/leftovers.sh)}
+}
+
+# note_left_out lists the tests that make test has skipped, for rest_of.
+note_left_out() {
+	local name files=()
+	for name in "${basic_steps[@]}"; do files+=("$results/$name.tests"); done
+	bin/tally left-out "${files[@]}" >$results/left-out || exit
 }
 
 run_basic() {
 	rm -rf $results
-	set_up basic
+	set_up basic build
 	lane 0 units
 	lane 0 system cluster
 	wait
 }
 
-# Labs wait for timers much of the time, so several run at once, and what tolerates pauses gets the rest of the processors.
+# Labs wait for timers much of the time, so several run at once.
 run_rest() {
-	local first name files=()
-	set_up full
-	for name in "${basic_steps[@]}"; do files+=("$results/$name.tests"); done
-	bin/tally left-out "${files[@]}" >$results/left-out || exit
-	lane 10 ui ${1:+lint portable}
+	note_left_out
+	set_up full tools
+	lane 0 ui portable packages
+	wait
 	lane 0 e2e dashboard network socket
-	first=$!
-	lane 0 guides drills compose packages swarm
-	wait $first $!
+	lane 0 guides drills compose swarm
+	wait
 	lane 0 churn # alone: a task that waits for a processor for seconds loses calls, whatever the cluster does
-	wait $!
-	lane 0 servers kernels ${1:+race}
+	wait
+	lane 0 servers kernels wireguard
+	wait
+}
+
+# Engine 29 has to be compiled, so CI's labs run that of Debian's testing suite, with the same image store.
+run_ci() {
+	export engine=debian-engine
+	note_left_out
+	set_up full ci-tools
+	lane 0 race
+	lane 5 lint ui
+	wait
+	lane 0 upgrade defaults
+	wait
+	lane 0 churn
 	wait
 }
 
 run_steps() {
 	local name setup=$1
 	check_names "${@:2}"
-	for name in "${@:2}"; do [[ " ${basic_steps[*]} leftovers " == *" $name "* ]] || setup=full; done
+	for name in "${@:2}"; do [[ " build ${basic_steps[*]} leftovers " == *" $name "* ]] || setup=full; done
 	rm -rf $results
-	set_up "$setup"
+	export MESHD_TEST_SETUP=$setup
+	if [ "$setup" = full ]; then step_tools; else build_programs; fi || exit
+	before=$(test/run/leftovers.sh)
 	for name in "${@:2}"; do step "$name"; ran+=("$name"); done
 }
 
@@ -144,12 +184,12 @@ fi
 
 ran=()
 trap 'for job in $(jobs -pr); do kill -- "-$job"; done' EXIT
-case ${*:?usage: test.sh basic|full [STEP...]} in
+case ${*:?usage: test.sh ci | basic|full [STEP...]} in
 basic) run_basic ;;
 full) run_basic; run_rest ;;
-*\ ci)
-	if passed "${basic_steps[@]}"; then ran=("${basic_steps[@]}"); else run_basic; fi
-	run_rest ci
+ci)
+	if passed build "${basic_steps[@]}"; then ran=(build "${basic_steps[@]}"); else run_basic; fi
+	run_ci
 	;;
 *) run_steps "$@" ;;
 esac

@@ -1,16 +1,20 @@
 # The programs and images that tests need. None is installed on the machine, and none is a dependency of this module.
 
-.PHONY: tools node-is-there last-release engine compose-images bin/vm bin/tally
-TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar apps/databases.tar apps/sql.tar manual/registry manual/internet \
+.PHONY: tools ci-tools node-is-there last-release engine compose-images bin/vm bin/tally
+CI_TOOLS = $(addprefix build/,debian-engine/dockerd apps/client.tar apps/databases.tar)
+TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/sql.tar manual/registry manual/internet \
 	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble ntfy/usr/bin/ntfy \
 	proxy/usr/bin/node issuers/node_modules projects/docker-compose projects/store-1.tar projects/store-2.tar wireguard/usr/bin/wg-quick \
 	network/image.tar)
 
 # The machine's packages and their lists come first, since apt changes them for one caller at a time.
-tools: go-is-there node-is-there ## all that make test-full needs: engines, images, servers and a browser
-	@test/tools/setup.sh lab internet tests browser
+ci-tools: go-is-there node-is-there
+	@test/tools/setup.sh lab internet tests disks browser
 	@bash -ec '. test/tools/images.sh; need_lists'
-	@$(MAKE) -s -j 4 build bin/tally voting-images guestbook-images $(TOOLS) last-release
+	@$(MAKE) -s -j 4 build bin/tally $(CI_TOOLS) last-release
+
+tools: ci-tools ## all that make test-full needs: engines, images, servers and a browser
+	@$(MAKE) -s -j 4 voting-images guestbook-images $(TOOLS)
 
 # Debian's packages of Node.js are too old for the dashboard's tools.
 node-is-there:
@@ -107,10 +111,11 @@ build/s3/versitygw: | go-is-there
 	@echo "building versitygw, $@ (the first time takes a minute or two)"
 	@cd / && GOBIN="$(CURDIR)/build/s3" go install -ldflags='-s -w' github.com/versity/versitygw/cmd/versitygw@v1.12.0
 
-# An ACME server for tests of certificates, from its source.
-build/acme/pebble: | go-is-there
-	@echo "building pebble, $@"
-	@cd / && GOBIN="$(CURDIR)/build/acme" go install -ldflags='-s -w' github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3
+# An ACME server for tests of certificates. They need profiles, which that of Debian 13 lacks.
+build/acme/pebble: test/tools/unpack.sh
+	@echo "unpacking pebble below build/acme"
+	@test/tools/suite.sh testing test/tools/unpack.sh $@.root pebble
+	@install $@.root/usr/bin/pebble $@ && rm -r $@.root
 
 # What the commands of the manual expect on the internet.
 build/manual/registry: test/suites/docs/images.sh test/tools/images.sh build/manual/frontend $(wildcard test/programs/sample/*.go) | sample
@@ -129,13 +134,20 @@ build/clang/clang-14: test/tools/clang.sh
 	@echo "unpacking clang of Debian 12 below build/clang"
 	@test/tools/clang.sh
 
+# It refuses a newer Go than the one that has built it, and conda-forge's is too old.
 build/lint/golangci-lint: test/tools/tools.mk | go-is-there
 	@echo "building golangci-lint, $@ (the first time takes some minutes)"
 	@cd / && GOBIN="$(CURDIR)/build/lint" go install -ldflags='-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 	@touch $@
 
+ACTIONLINT = 1.7.12
 build/lint/actionlint: | go-is-there
-	@cd / && GOBIN="$(CURDIR)/build/lint" go install -ldflags='-s -w' github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+ifneq ($(shell command -v micromamba),)
+	@micromamba create -q -y --no-deps -p "$(CURDIR)/$@.root" -c conda-forge actionlint=$(ACTIONLINT)
+	@install $@.root/bin/actionlint $@ && rm -r $@.root
+else
+	@cd / && GOBIN="$(CURDIR)/build/lint" go install -ldflags='-s -w' github.com/rhysd/actionlint/cmd/actionlint@v$(ACTIONLINT)
+endif
 
 build/h2spec/h2spec: | go-is-there
 	@echo "building h2spec, $@"
