@@ -14,6 +14,7 @@ if [ ! -s "$data/PG_VERSION" ]; then
 		initdb --pgdata "$data.new" --username "$user" --pwfile /dev/stdin --auth-host scram-sha-256 --no-locale --encoding UTF8
 	[ "$database" = postgres ] || echo "CREATE DATABASE \"$database\"" | postgres --single -D "$data.new" -c exit_on_error=on postgres
 	echo 'host all all all scram-sha-256' >>"$data.new/pg_hba.conf"
+	sync "$data.new/pg_hba.conf" # or a power cut would lock all clients out
 	mv "$data.new" "$data" # a power cut leaves no half of one
 fi
 exec postgres -D "$data" -c listen_addresses='*' -c jit=off

@@ -11,4 +11,5 @@ state=reused
 exec 9>>"$volume/starts"
 flock --nonblock 9 || state=shared
 echo "$state $(date -u +%FT%T.%3NZ)" >&9
+sync "$volume/starts" # or a power cut would make the volume seem new
 exec "$@"
