@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs all that CI leaves out, which takes most of a day on an idle machine. It goes on after a failure, and build/long keeps the logs and the results.
+# Runs all that make test-full leaves out, which takes most of a day on an idle machine. It goes on after a failure, and build/long keeps the logs and the results.
 #   long.sh            the steps that have not passed on this revision; with RESUME=1, on any revision
 #   long.sh STEP...    only these, whatever their last result; "help" lists them. $ARGS goes to go test
 # With SHORT=1, every step runs with few seeds and repetitions, and build/long/short keeps the results.

@@ -65,13 +65,14 @@ step_portable() { GOGC=400 DIST=$results/dist cmd/packaging/build.sh darwin/arm6
 # CI: the part of the step tools that CI needs
 step_ci-tools() { GOGC=400 make --no-print-directory ci-tools; }
 # CI: the linters
-step_lint() { make --no-print-directory lint; }
+step_lint() { GOGC=400 make --no-print-directory lint; }
 # CI: the race detector, where goroutines share most
 step_race() {
 	# These mostly encode megabytes or walk through tables. Other steps run them, and the long run does with the detector.
 	local slow='TasksWithLarge.*|(Log|Status|RequestElement)Limit|RequestSizeLimits|MaxMessage|MapEntries.*AreLimited|OfficialClient|Roles|RolesOnOtherPaths'
 	slow+='|NoRouteShowsAnotherStack|NoFieldIsIgnored|LargeEntriesAreCompacted|ReportsFitRequests|MessageLimitForManyTasks'
-	race_tests -skip "^Test($slow)\$" -p $(($(nproc) * 2)) \
+	slow+='|ImagesTravelBetweenStores' # needs the engines of make test-full
+	GOGC=400 race_tests -skip "^Test($slow)\$" -p $(($(nproc) * 2)) \
 		./meshd/{membership,api,node,dataplane} ./meshd/features/{access,floating/...,alerts,web,web/proxy/...,web/certificates} ./dns \
 		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission/...,agent,logs/...,store,transport/tunnel,liveness}
 }
@@ -116,14 +117,6 @@ set_up() {
 	step "$2"
 	passed "$2" || exit
 	ran+=("$2")
-	before=${before-$(test/run/leftovers.sh)}
-}
-
-# note_left_out lists the tests that make test has skipped, for rest_of.
-note_left_out() {
-	local name files=()
-	for name in "${basic_steps[@]}"; do files+=("$results/$name.tests"); done
-	bin/tally left-out "${files[@]}" >$results/left-out || exit
 }
 
 run_basic() {
@@ -136,8 +129,10 @@ run_basic() {
 
 # Labs wait for timers much of the time, so several run at once.
 run_rest() {
-	note_left_out
+	local name files=()
 	set_up full tools
+	for name in "${basic_steps[@]}"; do files+=("$results/$name.tests"); done
+	bin/tally left-out "${files[@]}" >$results/left-out || exit
 	lane 0 ui portable packages
 	wait
 	lane 0 e2e dashboard network socket
@@ -151,13 +146,12 @@ run_rest() {
 
 # Engine 29 has to be compiled, so CI's labs run that of Debian's testing suite, with the same image store.
 run_ci() {
-	export engine=debian-engine
-	note_left_out
-	set_up full ci-tools
-	lane 0 race
-	lane 5 lint ui
+	export engine=debian-engine MESHD_TEST_SETUP=full
+	lane 0 ci-tools race
+	lane 0 lint ui
 	wait
-	lane 0 upgrade defaults
+	lane 0 upgrade
+	lane 0 defaults
 	wait
 	lane 0 churn
 	wait
@@ -170,7 +164,6 @@ run_steps() {
 	rm -rf $results
 	export MESHD_TEST_SETUP=$setup
 	if [ "$setup" = full ]; then step_tools; else build_programs; fi || exit
-	before=$(test/run/leftovers.sh)
 	for name in "${@:2}"; do step "$name"; ran+=("$name"); done
 }
 
@@ -182,7 +175,7 @@ if [ "${1:-}" = --lane ]; then
 	exit
 fi
 
-ran=()
+ran=() before=$(test/run/leftovers.sh)
 trap 'for job in $(jobs -pr); do kill -- "-$job"; done' EXIT
 case ${*:?usage: test.sh ci | basic|full [STEP...]} in
 basic) run_basic ;;

@@ -1,24 +1,28 @@
 # The programs and images that tests need. None is installed on the machine, and none is a dependency of this module.
 
-.PHONY: tools ci-tools node-is-there last-release engine compose-images bin/vm bin/tally
-CI_TOOLS = $(addprefix build/,debian-engine/dockerd apps/client.tar apps/databases.tar)
+.PHONY: tools ci-tools node-is-there last-daemons last-release engine compose-images bin/vm bin/tally
+CI_TOOLS = $(addprefix build/,debian-engine/dockerd apps/client.tar apps/databases.tar acme/pebble)
 TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/sql.tar manual/registry manual/internet \
-	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble ntfy/usr/bin/ntfy \
+	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw ntfy/usr/bin/ntfy \
 	proxy/usr/bin/node issuers/node_modules projects/docker-compose projects/store-1.tar projects/store-2.tar wireguard/usr/bin/wg-quick \
 	network/image.tar)
 
 # The machine's packages and their lists come first, since apt changes them for one caller at a time.
 ci-tools: go-is-there node-is-there
-	@test/tools/setup.sh lab internet tests disks browser
+	@test/tools/setup.sh lab tests disks
 	@bash -ec '. test/tools/images.sh; need_lists'
-	@$(MAKE) -s -j 4 build bin/tally $(CI_TOOLS) last-release
+	@$(MAKE) -s -j 4 build bin/tally $(CI_TOOLS) last-daemons
 
 tools: ci-tools ## all that make test-full needs: engines, images, servers and a browser
-	@$(MAKE) -s -j 4 voting-images guestbook-images $(TOOLS)
+	@test/tools/setup.sh internet browser
+	@$(MAKE) -s -j 4 voting-images guestbook-images $(TOOLS) last-release
 
 # Debian's packages of Node.js are too old for the dashboard's tools.
 node-is-there:
 	@node -e 'process.exit(+(parseInt(process.versions.node) < 26))' 2>/dev/null || { echo "this needs Node.js 26 or later: https://nodejs.org/en/download" >&2; exit 1; }
+
+last-daemons:
+	@test/tools/build-revision.sh "$$(cat test/last-release)" >/dev/null
 
 last-release:
 	@test/tools/build-revision.sh "$$(cat test/last-release)" ./cmd/meshctl >/dev/null

@@ -40,7 +40,7 @@ var changes = []change{
 	{"rejoin", (*machines).rejoin},
 }
 
-// quickChanges are those that CI makes.
+// quickChanges are those that make test-full makes.
 var quickChanges = []string{"second server", "rollback after a move", "address of the leader"}
 
 // victim chooses a machine, and prefers that of the database.

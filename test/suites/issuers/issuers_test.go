@@ -31,7 +31,7 @@ const (
 // people maps who logs in to the result.
 type people = map[string]string
 
-// setups follow the table in docs/access.md. CI runs the quick ones.
+// setups follow the table in docs/access.md. make test-full runs the quick ones.
 var setups = []struct {
 	name, issuer string
 	trusts       []string
