@@ -127,7 +127,8 @@ run_basic() {
 	wait
 }
 
-# Labs wait for timers much of the time, so several run at once.
+# Labs wait for timers much of the time, so up to three run at once. With more, tasks wait for a processor for seconds and lose calls, whatever
+# the cluster does. Churn has so many clients that it runs alone.
 run_rest() {
 	local name files=()
 	set_up full tools
@@ -135,10 +136,10 @@ run_rest() {
 	bin/tally left-out "${files[@]}" >$results/left-out || exit
 	lane 0 ui portable packages
 	wait
-	lane 0 e2e dashboard network socket
-	lane 0 guides drills compose swarm
+	lane 0 e2e drills churn
 	wait
-	lane 0 churn # alone: a task that waits for a processor for seconds loses calls, whatever the cluster does
+	lane 0 dashboard network socket
+	lane 0 guides compose swarm
 	wait
 	lane 0 servers kernels wireguard
 	wait
