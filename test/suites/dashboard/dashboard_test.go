@@ -346,13 +346,20 @@ func testLinkBreaks(s *scene, p *page) {
 	p.open("nodes")
 	p.click("node2")
 	p.match("tr", `node3 ok encrypted [\d.]+ ms 0 % 1500`)
+	// A virtual cable would pass a batch of datagrams as one long packet, and the rule would drop the small ones with it.
+	for _, node := range []string{"node1", "node2"} {
+		if err := s.lab.Exec(node, exec.Command("ethtool", "-K", "eth0", "tx-udp-segmentation", "off")); err != nil {
+			p.t.Fatal(err)
+		}
+	}
 	nft("table inet narrow { chain in { type filter hook input priority 0; udp dport 51820-51821 meta length > 1400 drop; }; }")
 	defer nft("delete table inet narrow")
 	eventually.Within(2*time.Minute).Every(time.Second).True(p.t, "the page explains the link", func() bool {
 		return strings.Contains(p.text(), "node2 -> node3: through WireGuard, small packets arrive")
 	})
 	p.match(".failed", "set the MTU")
-	p.match("table[aria-label^=Paths] tbody tr:first-child:has(.mark.error)", `node3 broken \w+ [\d.]+ ms 0 % 1400`)
+	// WireGuard pads packets to multiples of 16 bytes, so this is the largest one that passes.
+	p.match("table[aria-label^=Paths] tbody tr:first-child:has(.mark.error)", `node3 broken \w+ [\d.]+ ms 0 % 1388`)
 }
 
 func testNodeFails(s *scene, p *page) {
