@@ -115,7 +115,7 @@ build_programs() {
 set_up() {
 	export MESHD_TEST_SETUP=$1
 	step "$2"
-	passed "$2" || exit
+	grep -q '^ok ' "$results/$2.result" || exit
 	ran+=("$2")
 }
 
