@@ -98,11 +98,11 @@ each_package_of_the_rest() {
 		results=$results outcomes=$outcomes xargs -n 1 -P $(($(nproc) + 1)) bash -o pipefail -c 'rest_of "$0"'
 }
 
-# lane NICENESS STEP... runs steps one after the other, beside the other lanes. Linux shares processors between sessions first (sched(7), "autogroup"),
+# lane STEP... runs steps one after the other, beside the other lanes. Linux shares processors between sessions first (sched(7), "autogroup"),
 # so a lane needs a session of its own.
 lane() {
-	setsid nice -n "$1" env --default-signal "$script" --lane "$@" & # bash would have it ignore SIGINT
-	ran+=("${@:2}")
+	setsid env --default-signal "$script" --lane "$@" & # bash would have it ignore SIGINT
+	ran+=("$@")
 }
 
 # build_programs installs and builds what the tests of make test need.
@@ -122,8 +122,8 @@ set_up() {
 run_basic() {
 	rm -rf $results
 	set_up basic build
-	lane 0 units
-	lane 0 system cluster
+	lane units
+	lane system cluster
 	wait
 }
 
@@ -134,27 +134,27 @@ run_rest() {
 	set_up full tools
 	for name in "${basic_steps[@]}"; do files+=("$results/$name.tests"); done
 	bin/tally left-out "${files[@]}" >$results/left-out || exit
-	lane 0 ui portable packages
+	lane ui portable packages
 	wait
-	lane 0 e2e drills churn
+	lane e2e drills churn
 	wait
-	lane 0 dashboard network socket
-	lane 0 guides compose swarm
+	lane dashboard network socket
+	lane guides compose swarm
 	wait
-	lane 0 servers kernels wireguard
+	lane servers kernels wireguard
 	wait
 }
 
 # Engine 29 has to be compiled, so CI's labs run that of Debian's testing suite, with the same image store.
 run_ci() {
 	export engine=debian-engine MESHD_TEST_SETUP=full
-	lane 0 ci-tools race
-	lane 0 lint ui
+	lane ci-tools race
+	lane lint ui
 	wait
-	lane 0 upgrade
-	lane 0 defaults
+	lane upgrade
+	lane defaults
 	wait
-	lane 0 churn
+	lane churn
 	wait
 }
 
@@ -169,8 +169,7 @@ run_steps() {
 }
 
 if [ "${1:-}" = --lane ]; then
-	echo "$2" 2>/dev/null >/proc/self/autogroup
-	for name in "${@:3}"; do
+	for name in "${@:2}"; do
 		step "$name" | sed -u "/^$/d; s/^/$(printf '%-10s' "$name")/"
 	done
 	exit
